@@ -5,7 +5,8 @@ change them: 0.1.0 sent the cell " a1" with its space, and today's bankctl would
 
 A *reading* is the way one version parses the cells of a file. The same row can have different ids in two readings. A
 *position* is the index of a row in the list of payments. An id is *on record* if the ledger has an outcome for it, even
-a refusal. `tidy` normalizes the spaces and the Unicode of a cell, and `Payment.typed` has the ids before that step.
+a refusal. A row without a `tx_id` gets a *computed* id, which is derived from all payments of the file. `tidy`
+normalizes the spaces and the Unicode of a cell, and `Payment.typed` has the ids before that step.
 
 Versions 0.1.0 and 0.2.0 had no transactions, so legs are never looked up under their ids.
 
@@ -22,10 +23,11 @@ recorded still counts:
 Two cases are not recognised. One is a file without ids whose bytes have changed since 0.1.0 sent it. The other is an id
 from which the user has removed any whitespace other than a single leading space.
 
-The first builds of 0.2.0 kept the apostrophe of `'@ann`, and tidied the accounts of every file. Identifiers with
-`0_2_0` refer to that reading. What those builds recorded counts, too:
-- Ids are computed from the reading of 0.2.0. So the same bytes have the same ids in both releases, and the ledger
-  prevents a second payment without being asked.
+The first builds of 0.2.0 read two things differently. They kept the apostrophe of `'@ann`, which only keeps a
+spreadsheet from running the cell as a formula. And they tidied the accounts of every file, even of one that bankctl
+wrote. Identifiers with `0_2_0` refer to that reading. What those builds recorded counts, too:
+- Today's bankctl still computes ids from the reading of 0.2.0. So a file keeps its computed ids, and the ledger
+  prevents a second payment without any lookup here.
 - A row that is read differently now is looked up under its id of 0.2.0. If it is on record, it is resent as it was
   recorded.
 
@@ -76,7 +78,7 @@ def reading_in_0_2_0(reading: Reading, text: str) -> Reading | None:
 def with_reading_of_0_2_0(
     payment: Payment, cells: Cells, read_as_0_2_0: Callable[[int, int, Cells], Payment]
 ) -> Payment:
-    """Return the payment with its reading of 0.2.0, if that differs."""
+    """Return the payment, with `in_0_2_0` set if early builds of 0.2.0 read its cells differently."""
     has_tidy_accounts = tidy(payment.source) == payment.source and tidy(payment.target) == payment.target
     has_apostrophe = "'" in "".join(map(str, cells[:FIRST_DETAIL]))
     if has_tidy_accounts and not has_apostrophe:  # Most rows need not be read twice.
@@ -140,8 +142,9 @@ def recorded_under_old_ids(
     recorded = dict(ledger.transfers({tx_id for ids in old_ids.values() for tx_id in ids}))
     sent = [position for position, ids in old_ids.items() if any(tx_id in recorded for tx_id in ids)]
 
-    # Several ids of a row can be on record, also its present one: each version may have sent the row again after a
-    # refusal, or an id may belong to another transfer. The newest id whose transfer matches the payment wins.
+    # A row can have several ids on record, including its present one. Each version may have sent the row again after a
+    # refusal, or one of the ids may belong to another transfer. Choose the newest id whose transfer matches the
+    # payment. If none matches, choose the newest id.
     present_ids = {payments[position].tx_id for position in sent}
     recorded |= ledger.transfers(present_ids - recorded.keys())
     found: dict[int, Transfer] = {}
@@ -181,7 +184,12 @@ def recorded_with_space(payments: Sequence[Payment], ledger: Ledger) -> dict[int
 
 
 def repeat(payment: Payment, request: TransferRequest, recorded: Transfer, new_id: str) -> TransferRequest:
-    """Return the request for a payment whose old id is on record. `new_id` is its id in this version."""
+    """Return the request to send for a payment whose old id is on record.
+
+    `request` is what would be sent otherwise, `recorded` is the transfer under the old id, and `new_id` is the
+    payment's id in this version. Usually the recorded transfer is sent again, and nothing is paid. There are two
+    exceptions: the recorded transfer is another payment, or it was refused because an account name was misread.
+    """
     if not is_same_payment(payment, request, recorded):
         if not payment.tx_id:  # The old id has only spaces, which count as no id.
             return request
@@ -195,8 +203,9 @@ def repeat(payment: Payment, request: TransferRequest, recorded: Transfer, new_i
     if lacked_account and was_misnamed and new_id != recorded.tx_id:
         return attrs.evolve(request, tx_id=new_id)
 
-    # Send the row as it was recorded, so the ledger answers with its first outcome. But a memo that was edited since is
-    # sent as it is now, so that the sender learns of the conflict.
+    # Send the recorded id and accounts, so that the ledger answers with its first outcome. Use the recorded texts, such
+    # as the memo, only if they are what 0.2.0 reads from this row. Otherwise send today's texts, so that a user who has
+    # edited a memo since gets an id conflict.
     has_texts_of_0_2_0 = payment.in_0_2_0 is not None and written_values(recorded) == payment.in_0_2_0.optional
     optional = written_values(recorded if has_texts_of_0_2_0 else request)
     return request_of(payment, recorded_accounts, recorded.tx_id, optional)
@@ -210,9 +219,9 @@ def is_same_payment(payment: Payment, request: TransferRequest, recorded: Transf
 
 
 def originals_in_0_2_0(payments: Sequence[Payment], ledger: Ledger) -> Mapping[str, str]:
-    """Map the id of each transfer to reverse to its spelling of 0.2.0, if only that spelling is recorded.
+    """Return the ids in `reverses` cells that are on record only as 0.2.0 read them, each mapped to that old id.
 
-    Otherwise the refund would be refused, because its payment is not found.
+    A refund must name its payment by the recorded id, or the ledger does not find the payment and refuses the refund.
     """
     ids_in_0_2_0: dict[str, str] = {}
     for row in payments:
@@ -244,8 +253,9 @@ def accounts_in_0_2_0(payments: Sequence[Payment], ledger: Ledger) -> Mapping[st
     existing = ledger.accounts(first_rows)
     missing = [name for name in first_rows if name not in existing]
 
-    # A name of 0.2.0 stands in for a missing account only if the export has no account of that name, and if an early
-    # build has begun this copy. Otherwise the money of " bob" could reach a stranger called "bob".
+    # Suppose that the export has the account " bob", which this bank lacks, and that 0.2.0 read the name as "bob". Then
+    # "bob" stands in for " bob" only if the export has no "bob" of its own, and if an early build has begun this copy.
+    # Otherwise the money of " bob" could reach a stranger called "bob".
     renamed = {name: names_in_0_2_0[name] for name in missing if names_in_0_2_0[name] not in first_rows}
     first_id = (payments[0].in_0_2_0 or payments[0]).row_id
     was_started = bool(renamed and ledger.transfers([first_id]))
@@ -284,7 +294,10 @@ def maybe_opened_by_0_2_0(initial_balances: Mapping[str, int], ledger: Lookups) 
 
 
 def readable_rows(read: Callable[[Source], Sequence[T]], source: Source) -> Sequence[T]:
-    """Return the rows without a fault of their own. They may have been sent before a faulty row was added."""
+    """Parse a file, and return its valid rows even if others are invalid.
+
+    The valid rows matter, because they may have been sent before an invalid row was added to the file.
+    """
     try:
         return read(source)
     except BatchInvalid as error:
@@ -312,10 +325,12 @@ def choose_payments_reading(
     old = readable_rows(read, readings.in_0_3_0())
     present = readable_rows(read, readings.present)
     records = EitherPrefix(ledger, id_prefix)  # finds an id with or without the --id-prefix
-    # These are the ids that 0.3.0 computed for the rows without a `tx_id`. It, too, hashed the reading of 0.2.0.
+    # These are the ids that 0.3.0 computed for the rows without a `tx_id`. Like today's bankctl, it computed them from
+    # `payments_in_0_2_0`.
     computed = find_spelling(old, payments_in_0_2_0(old), run, records).ids if needs_ids(old) else None
 
-    # If both readings have the same ids, as with an escape in a label, the ids do not show which one was sent.
+    # If 0.3.0 has begun the file under those ids, read all of it the old way. This test needs the two readings to have
+    # different ids. An escape in a label changes no id, and a recorded id then does not show which reading was sent.
     if computed is not None and computed.was_started(records) and have_other_ids(old, present):
         try:
             return with_lines_of_0_3_0(readings, readings.rows_in_0_3_0, warn)
@@ -376,10 +391,13 @@ def recorded_by_position(tx_ids: Mapping[int, str], ledger: Records) -> dict[int
 
 
 def was_sent_by_0_3_0(step: ChangedStep, old: Sequence[Payment], recorded: Mapping[int, Transfer]) -> bool:
+    """Return whether a step is on record as 0.3.0 read it. `recorded` has the transfers under its old ids."""
     if not step.keeps_its_id:
-        # Under its present id it would be paid again. If it was edited since, the ledger reports the conflict.
+        # One old id on record is enough, because under its present id the step would be paid again. If the step was
+        # edited since, it still goes out under the old id, and the ledger reports the conflict.
         return any(position in recorded for position in step.positions)
-    # Both readings have this id, so only the recorded texts show which one was sent. The other would get a conflict.
+    # Both readings have the same ids, so only the recorded texts show which reading was sent. Sending the other reading
+    # would cause an id conflict.
     return all(position in recorded and has_texts_of(recorded[position], old[position]) for position in step.positions)
 
 

@@ -77,8 +77,13 @@ class BaseSaver:
     def save(self, shipment: Shipment | None) -> Work[bool]:
         """Do one round of the job, and return whether the next round should follow at once.
 
-        A base takes at least two rounds: `_fetch` downloads a snapshot, and `_store` uploads it. If the timeline has a
-        base already, `_audit` first checks the timeline, and `_measure` finds out whether another base is due.
+        A round does the first of these that applies:
+
+        1. A downloaded snapshot is waiting: `_store` uploads it.
+        2. The timeline has no base, or a repair was requested: `_fetch` downloads a snapshot.
+        3. The timeline is not audited yet: `_audit` checks that it can be restored.
+        4. The state at the newest base is unknown: `_measure` finds it, so that `is_due` can tell how old the base is.
+        5. A new base is due: `_fetch` downloads a snapshot.
         """
         if self._fetched is not None and self._fetched.shipment is shipment:
             return (yield from self._store(*self._fetched))
@@ -86,7 +91,7 @@ class BaseSaver:
         if shipment is None or not self.is_due(shipment):
             return False
         bases = yield from self._catalog.bases(shipment.timeline)
-        shipment.adopt_base(bases)  # Another shipper may have saved it.
+        shipment.adopt_base(bases)  # Another shipper may have stored a base meanwhile.
         if not shipment.base or self._must_repair:
             yield from self._fetch(shipment)
         elif not shipment.is_audited:
@@ -112,13 +117,15 @@ class BaseSaver:
             shipment.damage = damage
         else:
             shipment.is_audited = True
-            if bases[-1] == shipment.base:  # This saves a second listing.
+            # `log_objects` are those after the last of `bases`. If that is our base, `_measure` need not list them.
+            if bases[-1] == shipment.base:
                 yield from self._measure(shipment, log_objects)
 
     def _measure(self, shipment: Shipment, log_objects: list[int]) -> Work[None]:
         """Find out how far the log has grown since the base, so that a restart does not postpone the next base.
 
-        `log_objects` has the first indexes of the log objects after the base.
+        `log_objects` has the first indexes of the log objects after the base. The state before the first of them is
+        taken as the state at the base. If there is none, the base is at the end of the archived log.
         """
         shipment.objects_since_base = len(log_objects)
         try:
@@ -169,12 +176,12 @@ class BaseSaver:
         return True
 
     def _store(self, shipment: Shipment, state: State, fetched_at_s: float) -> Work[bool]:
-        """Store a snapshot once it is known to belong to this timeline. Return False if it must still wait.
+        """Store a downloaded snapshot as a base. Return False if it must wait for one of two conditions.
 
-        Two things must happen first. The archived log must reach the snapshot's index, because until then a copy of the
-        bank could append different entries. And after the download, the shipper must have read the bank's log again,
-        and found that it continues the entries read before. Otherwise the snapshot could be from another bank that has
-        replaced ours in the meantime.
+        - The archived log has reached the snapshot's index. Until then, a copy of the bank could append different
+          entries to the timeline.
+        - Since the download, the shipper has read the bank's log again, and found that it continues the entries read
+          before. Otherwise the snapshot could be from another bank that has replaced ours in the meantime.
         """
         if shipment.buffer.stored.index < state.log_index or shipment.read_at_s <= fetched_at_s:
             return False

@@ -54,9 +54,9 @@ from bankd.types import LINEARIZABLE, AtLeast, Linearizable, LogIndex, ReadMode,
 
 HEAD: Final = (Column("dry_run", YES_NO), Column("as_of_index", INT), Column("read", TEXT), Column("age_ms", INT))
 ROWS: Final = (*FIRST_COLUMNS, Column("available", MONEY), *LATER_COLUMNS)
-# A file is sent in chunks of CHUNK_ROWS rows. If one chunk was sent before, `sample` picks this many of its ids on
-# average. The odds that it picks none are e**-20, or 1 in 500 million. Such a miss only makes the dry run wrong:
-# sending the file pays no row twice.
+# To tell whether a file was sent before, `decide_here` looks up a random `sample` of its ids. A file is sent in chunks
+# of CHUNK_ROWS rows, and the sample has this many ids of each chunk on average. So it misses a recorded chunk with a
+# probability of e**-20, or 1 in 500 million. A miss only makes the dry run wrong: sending the file pays no row twice.
 SAMPLE_HITS_EXPECTED: Final = 20
 DENIED: Final = (
     "PERMISSION_DENIED: this caller may not send this file, and the outcomes are those for a caller that may"
@@ -95,7 +95,8 @@ def print_dry_run(
 
     def rows() -> Iterator[Row]:
         for step, result in zip(plan.steps(), results, strict=True):
-            # Only a recorded row has a real index and time. An id conflict has no status to predict.
+            # A row that is not recorded yet has no real index or time, so `unsent` blanks them. It also marks the row's
+            # status as a prediction, except for an id conflict, which has no status and no `reason`.
             unsent = {} if result.repeated else {"index": None, "time": None, "is_predicted": result.reason is not None}
             shown = rows_of(step, result, {}, refunds, is_repeated=result.repeated)
             if result.ok and not result.repeated:  # most rows, and they have no cause to name
@@ -146,8 +147,8 @@ def require_every_row(
 ) -> None:
     """Refuse a new batch unless each row would be paid, or is paid already. Raises CommandFailed and BankError.
 
-    A file is never refused here if one of its *computed* ids is recorded. A row without a `tx_id` gets such an id,
-    which is derived from all payments of the file.
+    A row without a `tx_id` gets a *computed* id, which is derived from all payments of the file. If such an id is
+    already recorded, the file is accepted whatever the other rows' results are.
     """
     results = cast("Sequence[Result]", dry_result.results)
     faults = []
@@ -181,7 +182,7 @@ def paid_before(plan: Plan, dry_result: DryRunResult, refunds: Refunds) -> str:
 
 
 def fault_of(step: Step, result: Result, refunds: Refunds) -> Fault:
-    """Say why a step would not be paid, in the line that has the cause."""
+    """Return why a step would not be paid, and what to do. The fault names the line of the leg that is the cause."""
     shown = rows_of(step, result, {}, refunds, is_repeated=False)
     rows = zip(step.payments, transfers_of(step, result), shown, strict=True)
     # False sorts first, so this picks the leg that caused the refusal.
@@ -217,7 +218,10 @@ def warn_of(context: CommandContext, as_of: AsOf, last_index: int, *, is_denied:
 
 
 def decide(context: CommandContext, plan: Plan, index: int) -> DryRunResult:
-    """Return the result of each step, as of this log index. Raises BankError and CommandFailed."""
+    """Return the result of each step, as of this log index. Raises BankError and CommandFailed.
+
+    A node decides. If it is too old for dry runs and the file has only plain transfers, `decide_here` does.
+    """
     if not plan.requests:
         return DryRunResult((), index, index)
     refuse_unsupported_fields(context, plan.requests)
@@ -246,11 +250,11 @@ def refuse_unsupported_fields(context: CommandContext, requests: Sequence[Transf
 def decide_here(
     context: CommandContext, requests: Sequence[TransferRequest], index: int, *, has_own_ids: bool
 ) -> list[Transfer]:
-    """Ask for all that the outcomes depend on, as of this log index, and decide in this process. Raises BankError.
+    """Fetch the balances and the recorded transfers as of this log index, and decide locally. Raises BankError.
 
-    This is the fallback for nodes without dry runs. `has_own_ids` says that the file has values in `tx_id`. Then all
-    ids are looked up. A file with only computed ids is probably new, so its ids are all looked up only if one of a
-    `sample` of them is recorded.
+    This is the fallback for nodes without dry runs. If the file has values in `tx_id` (`has_own_ids`), every id is
+    looked up. A file with only computed ids is probably new, so a `sample` of its ids is looked up first. The others
+    are looked up only if the sample has a recorded id.
     """
     from bankd.client.toolkit.local_dry_run import decide_locally  # it loads the whole ledger
 
@@ -273,8 +277,8 @@ def sample(ids: Sequence[str]) -> Sequence[str]:
     """Return a sample of a file's computed ids. If no sampled id is recorded, the file counts as never sent.
 
     These ids belong to this file alone. If it was sent before, at least its first CHUNK_ROWS rows were recorded, so the
-    first id is usually enough. The random ids are for a file whose rows were reordered after an interrupted run. Even
-    if that run recorded only one chunk, they all miss that chunk with a probability of only e**-SAMPLE_HITS_EXPECTED.
+    first id is usually enough. The sample also has random ids, for a file whose rows were reordered after an
+    interrupted run. SAMPLE_HITS_EXPECTED says how many.
     """
     count = 0 if len(ids) <= CHUNK_ROWS else math.ceil(SAMPLE_HITS_EXPECTED * len(ids) / CHUNK_ROWS)
     return [ids[0], *Random(ids[0]).sample(ids[1:], min(count, len(ids) - 1))]

@@ -323,20 +323,20 @@ def diagnose(context: CommandContext) -> Diagnosis:
 
 
 def diagnose_until_healthy(context: CommandContext) -> Diagnosis:
-    """Check again until the cluster is healthy or the time is up, and return the last result.
+    """Run the health checks until all pass or the time is up, and return the last diagnosis.
 
-    If the last try raises BankError, so does this function. But a try near the deadline may fail merely for lack of
-    time, so then the diagnosis before it is returned, if there is one.
+    A try that raises an error is repeated, too. If the last try raises, so does this function, except as follows.
+
+    Near the deadline the timeouts shrink, so a slow node may look unreachable. The previous diagnosis is therefore kept
+    if a try near the deadline raises an error other than NotAllowed, or if it reaches fewer nodes and fails a check.
     """
     last_reported: list[str] = []  # what the last note said we wait for: the failed checks, or a denial's reason
     diagnosis: Diagnosis | None = None
     while True:
-        # Near the deadline the timeouts shrink, so a slow node may look unreachable. The previous diagnosis is then
-        # more reliable than a worse new one.
         is_near_deadline = not context.has_time(2 * NODE_S_MAX)
         try:
             view, checks = diagnose(context)
-        except NotAllowed as error:  # The nodes may not have read a new file of callers yet.
+        except NotAllowed as error:  # This caller may be new, and the nodes may not have loaded its entry yet.
             if not context.has_time(NODE_S_MAX):  # With less time, a try could time out and hide this error.
                 raise
             if last_reported != [error.reason]:
@@ -367,7 +367,7 @@ def diagnose_until_healthy(context: CommandContext) -> Diagnosis:
 
 
 def check_quorum(context: CommandContext) -> Check:
-    """Try a linearizable read: only a leader with a quorum can answer it."""
+    """Check that the cluster has a quorum, with a linearizable read, which cannot be answered without one."""
     stopwatch = Stopwatch()
     try:
         index = context.last_index(QUORUM_S)

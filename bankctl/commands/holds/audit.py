@@ -75,6 +75,10 @@ class HoldAudit:
         self._incoming: Counter[str] = Counter()
 
     def add_up_holds(self) -> None:
+        """List the open holds page by page, and sum them by account.
+
+        Before a page is added, the holds of the earlier pages are brought up to that page's log index.
+        """
         after, more = "", True
         while more:
             page = self._context.bank.list_holds(
@@ -109,6 +113,7 @@ class HoldAudit:
         return False
 
     def compare_accounts(self) -> None:
+        """List the accounts page by page, and compare each with the sums as of that page's log index."""
         after, more = "", True
         while more:
             page = self._context.bank.list_accounts(
@@ -123,14 +128,19 @@ class HoldAudit:
             self.findings.add_fault(f"M8: {name} has open holds, and is not in the list of accounts")
 
     def _catch_up(self, index: int, compared_until: str) -> None:
-        """Update the sums to this index, once all holds are listed. Accounts that were compared already are skipped."""
+        """Bring the sums up to this log index. All holds must have been listed, so every change counts.
+
+        `compared_until` is the id of the last account that was compared, or "" if none was. The sums of the accounts up
+        to that id are no longer needed, and are not updated.
+        """
         for row in self._rows_until(index):
             self._add(row, change_of_held(row), compared_until)
 
     def _rows_until(self, index: int) -> Iterator[Transfer]:
         """Yield the rows that changed a hold after the previous page, up to `index`.
 
-        The first page has no previous one, and needs no rows. Only a `Replay` then gets all rows since the log began.
+        For the first page, the sums need no rows, because no hold is covered yet. So nothing is yielded, unless there
+        is a `Replay`, which needs all rows since the log began.
         """
         previous_index = self._index
         self._index = index
@@ -180,7 +190,7 @@ class Replayed:
     target: str
     expires_ns: int | None
     held: int
-    is_covered: bool  # it was listed, or placed after the page of its id was read
+    is_covered: bool  # The hold was listed, or it was placed after the listing had passed its id.
     captured: int = 0
     released: int = 0
 
@@ -229,6 +239,7 @@ class Replay:
             )
 
     def find_unlisted(self) -> None:
+        """Report each hold that is open according to its rows, and that the listing should have shown but did not."""
         for name, hold in self._open.items():
             if not hold.is_covered:
                 self._findings.add_fault(f"M9: hold {name} is not listed, and by its rows it is open")

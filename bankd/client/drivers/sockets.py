@@ -54,9 +54,10 @@ class _RunningCall(Generic[T]):
     call: ClientCall[T]
     deadline: float
     pending: Pending[T] | None = None  # once the core has the call
-    # A BankError that is raised before this is set is not the answer. It comes from another call, in a signal handler.
+    # Set just before the answer is turned into a result or an error. A BankError that is raised earlier is not this
+    # call's answer: a signal handler has interrupted the call, and a call of its own has failed.
     is_answered: bool = False
-    body: Any = None  # of the answer: bytes, or from an inbox the ledger's outcome
+    body: Any = None  # the answer: bytes from a socket, or the ledger's outcome from an inbox; None until it arrives
     connection: Connection = attrs.field(init=False)
     call_id: int = attrs.field(init=False)
     sent_at: float = attrs.field(init=False)
@@ -119,11 +120,15 @@ class Sockets:
 
         Most calls are alone on an established connection, and the next bytes that arrive are their answer. The core has
         nothing to decide for such a call, so the fast path sends and reads it, which saves much of its processor time.
+        If there is no idle connection, or the fast path hands the call over, this waits until the core has finished it.
+
+        If an exception interrupts the call, the call is cancelled, and all connections are closed.
         """
         running = _RunningCall(call, deadline)
         try:
             connection, now = self._find_idle_connection(call)
-            if connection is None or now >= deadline or self._unsent[connection]:  # the rest of a frame goes first
+            # If a part of an earlier frame is still unsent, the call must queue behind it in the core.
+            if connection is None or now >= deadline or self._unsent[connection]:
                 running.pending = self.core.submit(call, deadline, now)
             elif (result := self._try_fast_path(running, connection, now)) is not None:
                 return result
@@ -143,7 +148,7 @@ class Sockets:
             raise
 
     def _find_idle_connection(self, call: ClientCall[T]) -> tuple[Connection | None, float]:
-        """Return the connection for the fast path, if there is one, and the time.
+        """Return the connection for the fast path, or None if there is none, and the current monotonic time.
 
         If the previous call ended on the fast path, the core has not acted since it chose `_cached_idle`. Then the
         cheap test `is_still_idle` is enough to use that connection again.
@@ -158,7 +163,8 @@ class Sockets:
     def _try_fast_path(self, running: _RunningCall[T], connection: Connection, now: float) -> T | None:
         """Send the call, and return its result. Return None if the core has taken the call over.
 
-        That happens after anything but the answer: an error, silence, another frame, or a full socket.
+        The core takes over if anything other than the answer comes first: an error, a long silence, another frame, or a
+        socket that is too full for the request.
         """
         if running.call.for_node is not None:
             running.call = running.call.for_node(connection.features)
@@ -175,7 +181,7 @@ class Sockets:
         return None if running.body is None else self._decode(running)
 
     def _decode(self, fast: _RunningCall[T]) -> T | None:
-        """Return the result of an answer on the fast path. If that is malformed, the core takes the call over."""
+        """Return the result of an answer on the fast path. If it is malformed, hand the call over and return None."""
         fast.is_answered = True
         try:
             if self._options.local_node is not None:
@@ -191,10 +197,14 @@ class Sockets:
         return result
 
     def _ask_inbox(self, inbox: LocalInbox, fast: _RunningCall[T]) -> bool:
-        """Make the first try through the local node's inbox. Return False if the call must use the socket instead.
+        """Send the call through the local node's inbox, and wait for the answer. Return False if it was not sent.
 
-        Otherwise either `fast.body` is set, or the core has taken the call over. The call counts as sent on its
-        connection, so the core handles a refusal, a timeout or a stopped node as usual.
+        After False, the caller must use the socket. After True, either `fast.body` has the answer, or the core has
+        taken the call over.
+
+        If the answer is a refusal or is slow to come, the call is handed over as if it had been sent on its connection.
+        So the core handles a refusal, a timeout or a stopped node as usual. If a slow answer then arrives after all,
+        the call is taken back from the core.
         """
         now = fast.sent_at
         if now >= self._socket_due_at:
@@ -207,7 +217,7 @@ class Sockets:
             self._hand_over()
             self.poll(0.0)
             self.flush()
-            if fast.call_id not in fast.connection.calls:  # The core has ended this try.
+            if fast.call_id not in fast.connection.calls:  # The core has given up this try. Look one last time.
                 answer = wait_for_answer(0.0)
                 break
             now = real_monotonic()
@@ -417,7 +427,7 @@ class Sockets:
         if self._inbox is not None:
             self._inbox.note_socket_use()
             self._socket_due_at = real_monotonic() + SOCKET_IDLE_S_MAX
-        # Update the unsent bytes if the socket was full, either now or at the previous send.
+        # Update `_unsent` if this send has left bytes over, or if it was sending the bytes that an earlier one left.
         if sent < len(data) or self._unsent[connection]:
             self._hand_over()
             self._keep_unsent(connection, memoryview(data)[sent:])

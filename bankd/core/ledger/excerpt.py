@@ -1,8 +1,12 @@
 """The part of a ledger that certain commands need, as plain values.
 
-The outcome of a command depends only on the currencies, the time, the closed period and the number of open holds, on
-the accounts and holds that it names, and on what is recorded under its ids and under those of the transfers that it
-reverses. So a dry run can decide the command on a copy of just these parts, an *excerpt* (K37).
+The outcome of a command depends on only three parts of the ledger:
+
+- the bank-wide values: the currencies, the time, the closed period and the number of open holds;
+- the accounts and holds that the command names;
+- what is recorded under the command's own ids, and under the ids of the transfers that it reverses.
+
+So a dry run can decide the command on a copy of just these parts, an *excerpt* (K37).
 
 reads/dry_runs.py makes the copy, and partial_ledger.py runs the commands on it. A long dry run takes several requests.
 The node keeps no state between them, so the client *carries* the changed parts from one request to the next. A *row* is
@@ -36,8 +40,8 @@ LEG_WEIGHT: Final = BATCH_TRANSFERS_MAX // BATCH_LEGS_MAX  # a leg counts as thi
 # A dry run numbers its holds from here on. So they follow all real holds, even those placed during the run.
 FIRST_DRY_HOLD: Final = 2**62
 
-# Clients name the parts of an excerpt by keys. A key is a prefix and an id, such as "account alice". CURRENCIES_KEY
-# alone has no id. It also stands for the `Totals`, because clients of every version carry that key.
+# Clients name the parts of an excerpt by keys. A key is a prefix and an id, such as "account alice". The exception is
+# CURRENCIES_KEY, which has no id. Its value also includes the `Totals`, because clients of every version carry it.
 CURRENCIES_KEY: Final = "currencies"
 ACCOUNT_KEY: Final = "account "
 ROW_KEY: Final = "row "
@@ -120,7 +124,8 @@ class Totals:
 class Excerpt:
     """A copy of the accounts, rows, requests and holds for some `Names`. What the bank lacks is left out.
 
-    A hold that the dry run has ended is None, so that it overwrites the real one, which is still open.
+    In `holds`, None marks a hold that the dry run has ended. That hold is still open in the real ledger, so leaving it
+    out would bring it back in the next request.
     """
 
     currencies: tuple[Currency, ...] = ()  # the default one first
@@ -133,7 +138,8 @@ class Excerpt:
     def overwrite(self, newer: "Excerpt", names: Names) -> None:
         """Copy what a newer excerpt has under these names, and merge in its currencies and totals.
 
-        Currencies that only this excerpt has are kept, except the first: the newer default currency replaces that one.
+        The merged currencies are those of `newer`, followed by those that only this excerpt has. The first currency of
+        this excerpt is always dropped: it is the default currency, which `newer` has too, perhaps under a new code.
         """
         if newer.currencies:
             codes = {currency.code for currency in newer.currencies}

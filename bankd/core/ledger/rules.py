@@ -16,8 +16,8 @@ There is one method for each kind of leg. Each goes through its rules in order, 
 A leg that is refused has changed nothing. A leg that takes effect writes to an undo log, so that the transaction can be
 rolled back if a later leg is refused (`undo`).
 
-A hold is admitted exactly as a transfer is, and from then on counts in every test of a bound as if it were paid. That
-is why its capture needs no such test. An extension, or the part of a capture beyond its hold, is admitted on its own.
+To *admit* an amount is to test it against floors, ceilings and velocity limits. A hold is admitted like a transfer, and
+later tests count it as if it were paid. So a capture needs no test, except for an excess. An extension needs its own.
 
 A *chain* is a sequence of legs that together pay one amount from several sources. A *waterfall* is a chain that pays
 from one source to several targets, and fills each target up to its ceiling.
@@ -175,10 +175,10 @@ class Rules:
     def link(self, leg: Leg, leg_id: TxId, caller: str, source: int, target: int) -> Verdict:
         """Decide one leg of a chain: a transfer or a hold of what the preceding legs have not covered (K53).
 
-        Every leg carries the amount of the whole chain. If that is 100 and the first source gave 30, the second is
-        asked for 70. With INSUFFICIENT_FUNDS, the figure is what the sources so far could give together. A closed or
-        expired source can give nothing. With `up_to`, a source may give less than it is asked for, and leave the rest
-        to the next leg. The legs of a waterfall are decided by `_pay_target` instead.
+        A leg of a waterfall goes to `_pay_target`. Every leg carries the amount of the whole chain. If that is 100 and
+        the first source gave 30, the second is asked for 70. With `up_to`, a source may give less than that, and leave
+        the rest to the next leg. Without `up_to`, a shortfall is refused with INSUFFICIENT_FUNDS, and the figure is
+        what the sources so far could give together. A closed or expired source can give nothing.
         """
         values = leg.values
         is_hold = leg.kind is LegKind.HOLD
@@ -247,8 +247,8 @@ class Rules:
         hold = self._open_hold(source, target, values)
         keeps_open = "keep_open" in values
         if "beyond_hold" in values:
-            # If the hold allows no more partial captures, the whole amount is paid beyond it, and it stays open (K63).
-            # If it ended instead, its payer could cancel it by using up the HOLD_PARTS_MAX captures.
+            # Pay the whole amount as excess if no hold is open, or if the hold allows no more partial captures (K63).
+            # The latter stays open. If it ended, its payer could cancel it by using up the HOLD_PARTS_MAX captures.
             if hold is None or (keeps_open and _is_one_part_too_many(hold, amount)):
                 return self._capture_beyond(None, source, target, amount, values, unforced)
             if amount > hold.held:
@@ -292,7 +292,7 @@ class Rules:
         values: Values,
         unforced: Container[AccountId],
     ) -> Verdict:
-        """Move all that a hold has, if one is open, and the rest of the amount as a transfer would (K62, K63)."""
+        """Capture all that `hold` has, and admit the excess like a transfer. With None, all is excess (K62, K63)."""
         beyond = amount if hold is None else amount - hold.held
         sides, new_payments = self._sides(source, target, values, unforced), (1 if hold is None else 0)
         # The hold is still open during this test. Otherwise its money could pay for the part beyond it, too.
@@ -306,7 +306,7 @@ class Rules:
         return _OK, amount, {**of_hold, "beyond": beyond}
 
     def _pay_target(self, source: int, target: int, still_open: int, values: Values) -> Verdict:
-        """Decide a leg of a waterfall, which moves what its target can take of the unpaid `still_open` (K57)."""
+        """Decide a leg of a waterfall: move as much of the unpaid amount `still_open` as the target can take (K57)."""
         fault = self._fault_of_accounts(source, target, values, source_may_be_closed=True, target_may_be_closed=True)
         if fault is not None:
             return refusal(fault)
@@ -393,8 +393,8 @@ class Rules:
     ) -> Verdict:
         """Test a transfer or a hold against states, bounds and velocity limits. If it passes, the limits count it.
 
-        The figure is then the admitted amount, which `up_to` may have lowered. The caller must carry
-        out the whole leg, and may no longer refuse it (M1).
+        With OK, the figure is the admitted amount, which `up_to` may have lowered. The limits have then changed, so the
+        caller must carry out the whole leg, and may no longer refuse it (M1).
 
         `amount_max` keeps reserved totals within 64 bits. `new_payments` is 0 if the amount adds to a hold that the
         velocity limits have already counted as a payment.
@@ -410,7 +410,7 @@ class Rules:
             amount = min(amount, self._can_give(source, payer, values))
             if amount == 0:
                 return _NOTHING_MOVED
-        # Where an account has no bound, the limit of 64 bits stands in its place (K9, K28).
+        # NO_FLOOR and NO_CEILING are the ends of the 64-bit range. Crossing one gives LIMIT_EXCEEDED (K9, K28).
         if balance - held - amount < payer.floor:
             if payer.floor == NO_FLOOR:
                 return refusal(Reason.LIMIT_EXCEEDED)
@@ -427,7 +427,7 @@ class Rules:
         return _OK, amount, NO_VALUES
 
     def _count(self, source: int, target: int, amount: int, new_payments: int) -> Verdict:
-        """Count a payment in the velocity limits of both accounts, or in none (K43). NO_ACCOUNT has no limits."""
+        """Count a payment in both accounts' velocity limits, or refuse it and count nothing (K43). Skip NO_ACCOUNT."""
         usages = self._accounts.usages
         changes = list[tuple[int, Usages]]()
         for number, direction in ((source, "out"), (target, "in")):

@@ -7,9 +7,10 @@ vote requests, except those of a leadership transfer (check quorum, thesis 6.2).
 
 A follower does not wait for the election timeout if it learns that the process of its leader has ended (`peer_ended`).
 It then knows no leader, so it grants pre-votes, and runs one itself after a short random wait. Each follower judges by
-its own connection. A quorum must have come to the same result, or must have waited for the election timeout, before a
-node enters a new term. So a follower that is wrong costs no election: it follows the leader again with the next
-heartbeat. No read relies on a leader lease: each read is confirmed by a quorum (see `read_index`).
+its own connection, and may be wrong. That costs no election, because a pre-vote succeeds only if a quorum has also lost
+the leader, in the same way or by a timeout. The mistaken follower follows the leader again with the next heartbeat. An
+early election cannot cause a stale read, because there are no leader leases: a quorum confirms each read (see
+`read_index`).
 
 Rules for safety:
 - A voter votes once in a term, and only for a log at least as up to date as its own (5.4.1). The vote is sent when it
@@ -17,13 +18,13 @@ Rules for safety:
 - A candidate asks for votes, and counts its own, only when its new term and vote are durable. Otherwise it could ask,
   crash, lose the end of its log, and campaign again in the same term. Late votes for the first campaign would then
   elect it with the shorter log.
-- A voter refuses a candidate that has the same log, but is not a voter in that log's newest configuration. The voter
-  can win the election itself.
+- A voter refuses a candidate whose log equals its own, if the newest configuration in that log does not list the
+  candidate as a voter. The cluster does not need that candidate, because the voter can win the election itself.
 - A refilling node, whose disk has lost entries, does not vote, does not grant pre-votes, and does not campaign (see
   `refill`).
 - A node may be removed, and later added again under the same name. While it catches up, it receives old configurations
-  that list that name as a voter. It does not campaign with those: if one has no other voter, the node would lead alone,
-  beside the real leader.
+  that list that name as a voter. It does not campaign under those configurations. If one of them had no other voter,
+  the node would elect itself, and lead beside the real leader.
 - A node that has a long backlog to apply could not serve as leader. So it campaigns an election timeout later than
   others, and takes over from a leader only after applying the backlog.
 - A leader steps down if it has not heard a quorum for an election timeout, or if its disk has not finished a write for
@@ -77,14 +78,18 @@ class Election:
         self._reads = reads
         self._transfer = transfer
         self._votes: dict[NodeId, bool] = {}
-        # After a TimeoutNow, this node campaigns if it has applied its backlog before this tick. 0: no transfer is
-        # pending.
+        # The deadline of a leadership transfer to this node, or 0. It is set if a TimeoutNow arrives while this node
+        # has a backlog. The node campaigns as soon as it has applied the backlog, unless this tick comes first.
         self._take_over_until_tick = 0
 
     # Time
 
     def tick_follower(self) -> None:
-        """Campaign if no leader was heard for the election timeout. Candidates try again in the same way."""
+        """Advance the election timer of a node that does not lead, which includes a candidate.
+
+        A pending leadership transfer comes first. Otherwise, once the timer has expired, a voter starts a pre-vote if
+        it may campaign, and any other node asks whether it was removed.
+        """
         state = self._state
         state.election_elapsed_ticks += 1
         if state.now_tick < self._take_over_until_tick and not state.applies_backlog and self._may_campaign():
@@ -104,7 +109,8 @@ class Election:
         """The number of ticks until the election timeout, or 1 while `tick_follower` must run on every tick."""
         if self._state.now_tick < self._take_over_until_tick:
             return 1
-        if self._state.is_storing_vote:  # The end of that write restarts the timer, so the tick count must be current.
+        # The timer restarts when the vote becomes durable, so no ticks from before that moment may be left to count.
+        if self._state.is_storing_vote:
             return 1
         return self._election_timeout_ticks - self._state.election_elapsed_ticks
 
@@ -202,8 +208,9 @@ class Election:
     def on_vote_request(self, message: VoteRequest) -> None:
         """Vote, or answer whether this node would vote (pre-vote).
 
-        The vote is free if this node has already given it to the sender, or has neither voted nor heard a leader in
-        this term. A pre-vote for a later term does not depend on the vote in this term.
+        The request is granted if this node is free to vote, the candidate's log is up to date, and the candidate is not
+        excluded. A refilling node is never free. Any other node is free in three cases: it has already voted for the
+        sender, it has neither voted nor heard a leader in this term, or the request is a pre-vote for a later term.
         """
         state = self._state
         is_free = state.refill is None and (
@@ -223,7 +230,7 @@ class Election:
         """Count an answer to the current campaign, or learn that this node was removed."""
         state = self._state
         if message.removed_index:
-            # The sender may not have heard yet that this node was added again.
+            # Ignore the removal if a newer configuration has this node again. The sender may not know of that one yet.
             if message.removed_index > state.configurations.member_index(state.node_id):
                 state.outbox.events.append(Removed(message.sender, message.removed_index))
             return
@@ -274,9 +281,10 @@ class Election:
         return state.is_voter and state.refill is None and not state.is_disk_stalled
 
     def _ask_whether_removed(self) -> None:
-        """Send pre-vote requests only to learn whether this node was removed: a voter that hears a leader tells it.
+        """Ask the voters whether this node, which is no voter itself, was removed from the cluster.
 
-        A learner sends them too. The answers do not change anything for it.
+        The question is a pre-vote request. If this node was removed, a voter that hears a leader says so in its answer.
+        This node stays a follower, so any pre-votes that it is granted, for example as a learner, are not counted.
         """
         state = self._state
         self._become(Role.FOLLOWER, state.term, None, "election_timeout")
@@ -284,7 +292,7 @@ class Election:
             state.send(self._vote_request(peer, Term(state.term + 1), pre_vote=True))
 
     def _notify_if_removed(self, message: VoteRequest) -> None:
-        """Answer a node that a committed configuration excludes. Other requests get no answer."""
+        """Tell a candidate that it was removed, if the newest configuration lacks it and is committed."""
         state, newest = self._state, self._state.configurations.newest
         if message.sender not in newest.configuration.members and 0 < newest.index <= state.log.commit_index:
             answer = VoteResponse(
@@ -300,9 +308,11 @@ class Election:
     def _is_excluded_candidate(self, message: VoteRequest) -> bool:
         """Whether the candidate has the same log as this node, and its last configuration excludes the candidate.
 
-        Such a candidate has to lead only if no other node has that configuration (thesis 4.2.2). This node has it and
-        can win itself. `refill` relies on this rule: a node whose data directory was replaced by an older copy may have
-        forgotten its vote for a removed node, and that node must not win with it.
+        Raft lets such a candidate lead, because it may be the only node that has this configuration (thesis 4.2.2).
+        Here this node has the configuration too, and can win instead.
+
+        `refill` relies on this rule. A node whose data directory was replaced by an older copy may have forgotten that
+        it voted for a removed node. The removed node must not win an election with that forgotten vote.
         """
         log, configuration = self._state.log, self._state.configuration
         is_same = (message.last_index, message.last_term) == (log.last_index, log.last_term)

@@ -17,9 +17,9 @@ already sent.
 
 4. A leader proposes nothing until it has heard a quorum. That costs no availability, because a commit needs a quorum,
    too. A peer whose release is too old to report its clock counts as heard.
-5. If the clocks that a new leader knows disagree, a voter that it has not heard may break the tie. The leader waits for
-   that voter, for one election timeout at most. If it knows too few clocks to tell, because old peers make up its
-   quorum, it waits as long for the voters that are connected. The same waits apply after a voter is added.
+5. After an election, or after a voter is added, the leader may wait for more voters than a quorum, for one election
+   timeout at most. If the known clocks disagree, it waits for all voters, because one of them may break the tie. If
+   too few clocks are known to tell, because its quorum includes old peers, it waits for the connected voters.
 6. If the wall clock jumps against the monotonic clock, either it was set, or the machine was suspended while its
    monotonic clock stood still. In the second case all readings are wrong. So the node drops them, and asks again.
 
@@ -79,9 +79,10 @@ ClockMessage = ClockRequest | ClockResponse
 
 
 class Reading(NamedTuple):
-    """Another node's wall clock, as the interval of times that it shows when this node's monotonic clock shows 0.
+    """What is known of a node's wall clock: the lower and the upper bound of its *offset*.
 
-    These times are *offsets*: adding the monotonic time gives what that wall clock shows now.
+    An offset is a wall clock's time minus this node's monotonic time. It stays constant while both clocks run, so
+    adding the current monotonic time gives what that wall clock shows now.
     """
 
     earliest_ns: int
@@ -92,9 +93,13 @@ class Reading(NamedTuple):
 def judge(
     configuration: Configuration, node_id: NodeId, readings: Mapping[NodeId, Reading]
 ) -> tuple[ClockVerdict, int]:
-    """Return the verdict on the clock of `node_id`, and the time to use, as an offset like the readings."""
+    """Return the verdict on the clock of `node_id`, and the offset of the time to use (the table in step 3).
+
+    Extend each interval by TOLERANCE_NS at its end. Clocks then agree if their intervals share a point. If they share
+    any point, they share the start of one of the intervals, so only the starts need to be tried.
+    """
     own_ns = readings[node_id].earliest_ns
-    groups = {  # For each clock's earliest time, the clocks that agree with it.
+    groups = {  # For the start of each interval, the nodes whose extended intervals contain it.
         time_ns: {
             node for node, (earliest, latest, _) in readings.items() if earliest <= time_ns <= latest + TOLERANCE_NS
         }
@@ -117,20 +122,26 @@ class Clocks:
         self.time_ns: TimeNs | None = None  # the timestamp for entries that are proposed now; None: they must wait
         self._raft = raft
         self._election_timeout_ns = election_timeout_ns
+
+        # The peers.
         self._tells_clock: dict[NodeId, bool] = {}  # for each connected peer, whether it reports its clock
         self._readings: dict[NodeId, Reading] = {}
-        self._requests: list[ClockRequest] = []  # requests that are not answered yet
-        self._configuration = raft.configuration  # the configuration at the last verdict
+        self._requests: list[ClockRequest] = []  # the peers' requests that this node has yet to answer
+
+        # The last verdict, and what it was based on.
+        self._configuration = raft.configuration
         self._verdict = ClockVerdict.UNCHECKED
         self._is_settled = False  # enough voters were heard to date entries (steps 4 and 5)
-        self._wall_ns = 0  # at the last update
-        self._own_ns: int | None = None  # this node's wall clock at the last verdict, as an offset like a Reading
+        self._wall_ns = 0  # this node's wall clock at the last `update`
+        self._own_ns: int | None = None  # the offset of this node's wall clock at the last verdict
         self._error_ns = 0  # how far this node's clock is ahead of the time that it uses
-        self._checked_ns: int | None = None  # the last time that was valid for entries, as an offset like a Reading
-        self._valid_from_ns = 0  # responses to earlier requests are ignored
+        self._checked_ns: int | None = None  # the offset of the time to use, from the last verdict that was settled
+
+        # Times of the monotonic clock.
+        self._valid_from_ns = 0  # a response is ignored if its request was sent before this time
         self._wait_until_ns = 0  # the end of the wait for more voters (step 5)
         self._ask_ns = 0  # when the next requests are due; 0: at the next `update`
-        self._due_ns = 0  # when `update` has more to do than to read the clock; 0: at its next call
+        self._due_ns = 0  # when `update` must next judge the clocks and send messages; 0: at its next call
 
     def connected(self, peer: NodeId, *, tells_clock: bool) -> None:
         self._tells_clock[peer] = tells_clock
@@ -196,7 +207,7 @@ class Clocks:
     def _decide(self, own_ns: int, now_ns: int) -> None:
         """Update the verdict on this node's clock, and decide whether enough voters were heard.
 
-        `own_ns` is this node's wall clock, as an offset like a Reading.
+        `own_ns` is the offset of this node's wall clock.
         """
         node_id, configuration = self._raft.node_id, self._raft.configuration
         voters = _voters(configuration)

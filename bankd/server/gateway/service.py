@@ -11,12 +11,12 @@ client's result objects.
 
 Calls complete through callbacks instead of having a task each, because a server handles many at a time.
 
-Callers choose their ids (K4), with one exception. A CreateAccount without a request_id gets one here. Otherwise a lost
-connection could turn a success into "Account already exists" when the gateway's client retries. If the caller itself
-repeats the call, that gets another id, so it is told that the account exists (K8).
+Callers choose their ids (K4), with one exception: the gateway generates a request_id for a CreateAccount that has none.
+Otherwise a lost connection could turn a success into "Account already exists" when the gateway's client retries. If the
+caller itself repeats the call, the gateway generates another id, and the caller is told that the account exists (K8).
 
 A caller may be restricted to ids with a certain prefix. A node then denies the generated id, and names the prefix. The
-gateway sends the call again, with an id that has it.
+gateway sends the call again, with a new id that begins with this prefix.
 
 Limits: fields of a newer bank.v1 are dropped from a TransferRequest and its response, and kept in all other messages.
 
@@ -54,8 +54,9 @@ from bankd.wire.reads import Read
 from bankd.wire.requests import Write, decode_request
 from bankd.wire.transactions import version_of_legs
 
-# The GetBalance request that tests a token. The client normally pins the cluster id of the node that answers it. But
-# even a node without a leader answers this stale read, so it is sent with `binds=False`, which turns the pinning off.
+# The GetBalance request with which pages.py tests whether the nodes accept a token. A client normally pins the cluster
+# id of the first node that answers a call. This stale read must not do that, because even a node without a leader
+# answers it. So `begin` recognizes this very object, and sends it with `binds=False`, which turns the pinning off.
 TOKEN_PROBE: Final = encode_get_balance(OPENING_ACCOUNT, Stale())
 HISTORY_CALLS: Final = frozenset({Method.LIST_TRANSFERS, Method.LIST_CHANGES})
 
@@ -63,7 +64,8 @@ _log = logging.getLogger("bankd.gateway.service")
 
 T = TypeVar("T")
 
-# A larger call is not batched with others. So even GATHERED_LEGS_MAX calls of one leg each fit into one request.
+# The largest SubmitTransactions call that is batched with others. A batch has at most GATHERED_LEGS_MAX legs, and so at
+# most that many calls. If none of them exceeds this size, the batch fits into one request.
 GATHERED_BYTES_MAX: Final = REQUEST_BYTES_MAX // GATHERED_LEGS_MAX
 
 
@@ -77,6 +79,7 @@ class SharedRequest(Generic[T]):
     features: Feature
 
     def validate(self) -> None:
+        """Refuse nothing, because `BankGateway.begin` has validated each row."""
         return None
 
     def call(self) -> ClientCall[list[T]]:
@@ -145,8 +148,11 @@ class BankGateway:
     def begin(self, method: Method, body: bytes, timeout_s: float, answer: Answer) -> Forget:
         """Start a call, which the client sends at its next `flush`.
 
-        `answer` gets the response's bytes or a refusal, now or later. Return the function to call when the caller stops
-        waiting. A write that was sent may still take effect then, at most once.
+        A Transfer, and a small SubmitTransactions with one transaction, are batched with other calls. Any other call
+        is forwarded in a request of its own. `answer` gets the response's bytes or a refusal, now or later.
+
+        Return a function that cancels the call, for when the caller stops waiting. A write that was already sent may
+        still take effect, at most once.
         """
         request = decode_request(method, body)
         match request:

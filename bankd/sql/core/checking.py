@@ -4,8 +4,9 @@ This implements `Outbox.check`. The two stores differ after one of them is resto
 outbox's row for a payment (entries.py). `lost_ranges` finds the paid entries that the bank lacks. `scan_bank` reads the
 bank's history for payments that lack an entry. Its `prefix` limits it to a tenant's accounts, and "" means all.
 
-Concurrent senders cause no false alarm. An entry is committed before it is sent, so a payment without an entry is never
-just early. And an entry is recorded as done after it is paid, so a linearizable read must find its payment.
+Concurrent senders cause no false alarm. An entry is committed before it is sent, so the bank never has a payment whose
+entry is yet to be written. And an entry is recorded as done after it is paid, so a linearizable read must find its
+payment.
 """
 
 import time
@@ -46,9 +47,11 @@ async def lost_ranges(sender: Sender[S]) -> list[tuple[int, int]]:
     """Return the first and last log index of each range whose recorded payments the bank lacks, the newest first.
 
     Each restore begins a new *generation* of the log, at a multiple of INDEX_STEP. A restore drops only the tail of a
-    generation. So if the bank has the newest recorded payment of a generation, it has all of them. The older
-    generations matter, too: a slow process may record a payment of the old bank after the restored bank has made newer
-    ones.
+    generation. So if the bank has a generation's newest payment that the database records, it has all of them.
+    Otherwise a binary search finds where the lost tail begins.
+
+    Every generation is checked, not only the newest, because a slow process may record a payment of the old bank after
+    the restored bank has made newer ones.
     """
     ranges = []
     high = 2**63 - 1
@@ -78,7 +81,8 @@ async def scan_bank(sender: Sender[S], prefix: str, should_yield: Callable[[], b
     The *checkpoint* names the last payment that was read. It is stored in the database, so a restore of the database
     also rewinds it, and the next scan reads all payments whose entries were lost.
 
-    Returns False if the scan is not complete, because `should_yield` said so or another scan was faster.
+    Return whether the scan has reached the end. It stops early if `should_yield` returns true, or if a concurrent scan
+    has changed the checkpoint.
     """
     database = sender.entries.database
     checkpoint_name = _checkpoint_name(sender, prefix)
@@ -94,10 +98,12 @@ async def scan_bank(sender: Sender[S], prefix: str, should_yield: Callable[[], b
             async with sender.entries.transaction() as session:
                 if not await database.advance_checkpoint(session, checkpoint_name, checkpoint, reached):
                     return False
-                # This inserts the UNKNOWN entries. An entry that is recorded as refused gets PAID_AFTER_ALL instead.
+                # Insert an UNKNOWN entry for each payment that has no entry. If a payment has an entry that is recorded
+                # as refused, that entry gets the outcome PAID_AFTER_ALL.
                 await sender.entries.note_paid(session, tx_ids, conflict=PAID_AFTER_ALL)
                 # A payment's THEN_LABEL names its handler, the application's callback that delivers what was paid for.
-                # Flag the entries that do not have that handler, because it may never have run (unhandled.py).
+                # Flag each entry whose handler differs from that label, because the labelled handler may never have run
+                # (unhandled.py).
                 await sender.entries.note_suspects(session, handlers)
             checkpoint = reached
         if not (token := page.next_page_token):
@@ -109,9 +115,10 @@ async def scan_bank(sender: Sender[S], prefix: str, should_yield: Callable[[], b
 
 
 async def scan_all(sender: Sender[S], prefixes: Sequence[str], *, from_start: bool) -> None:
-    """Scan the bank to its end, for each prefix."""
-    # If `scan_bank` finds its checkpoint invalid, it resets all scans. That is harmless for the first prefix, but for a
-    # later one it would delete the findings of the earlier ones. So the later checkpoints are checked in advance.
+    """Scan the bank to its end, for each prefix. With `from_start`, first forget what earlier scans have found."""
+    # If `scan_bank` finds its checkpoint invalid, it calls `forget_checks`, which deletes the checkpoints and the
+    # UNKNOWN entries of all prefixes. That is harmless for the first prefix. For a later prefix it would delete what
+    # this call has just found for the earlier ones. So the later checkpoints are validated before any scan starts.
     if from_start or not await _are_checkpoints_valid(sender, prefixes[1:]):
         await sender.entries.forget_checks()
     for prefix in prefixes:
@@ -122,14 +129,16 @@ async def scan_all(sender: Sender[S], prefixes: Sequence[str], *, from_start: bo
 async def only_in_bank(sender: Sender[S], prefixes: Sequence[str], *, from_start: bool, is_dry: bool) -> list[str]:
     """Return the ids of the payments that the database has lost.
 
-    These are the UNKNOWN entries, and the payments after each checkpoint that no entry records as paid. A real run
-    first scans the bank, which stores UNKNOWN entries and moves the checkpoints. With `is_dry`, nothing is stored.
+    First `scan_all` stores an UNKNOWN entry for each such payment, and advances the checkpoints. With `is_dry` this
+    step is skipped, so nothing is stored. The result then has two sources: the UNKNOWN entries, and the bank's payments
+    after each checkpoint that no entry records as paid.
     """
     entries = sender.entries
     if not is_dry:
         await scan_all(sender, prefixes, from_start=from_start)
-    # A concurrent `check(from_start=True)` may delete the UNKNOWN entries at any moment. So even a real run does not
-    # rely on them alone, and also reads the bank from the checkpoint, as a dry run does.
+    # The bank is read even after a scan, because a concurrent `check(from_start=True)` may delete the UNKNOWN entries
+    # and the checkpoints at any moment. A concurrent scan may also add UNKNOWN entries and advance a checkpoint past
+    # their payments, so the entries are read again at the end.
     tx_ids = await entries.ids_in(State.UNKNOWN)
     from_start = from_start or not await _are_checkpoints_valid(sender, prefixes)
     for prefix in prefixes:

@@ -34,8 +34,9 @@ ROUNDS_MAX: Final = 10  # of one `flush`; handlers or other processes may add en
 WATCH_S: Final = 30.0  # The watchdog's interval. A task that is still running after a whole interval is logged.
 
 # Each transaction of `run` begins with this statement, which sets timeouts for that transaction only. An entry whose
-# row is locked then fails quickly, and the worker tries the next. SQLite has one lock for all rows, and the driver
-# limits the wait for it.
+# row is locked then fails quickly, and the worker tries the next. PostgreSQL gets a lock timeout of 1 s, and a
+# statement timeout of 60 s unless one is set already. SQLite gets a no-op: it has one lock for all rows, and the driver
+# limits the wait for that lock.
 LIMITS: Final = {
     "postgresql": """SELECT set_config('lock_timeout', '1s', true), set_config(
         'statement_timeout', coalesce(nullif(current_setting('statement_timeout'), '0'), '60s'), true)""",
@@ -47,10 +48,12 @@ async def flush_with_follow_ups(sender: Sender[S], keys: frozenset[str] | None) 
     """Finish the entries of these keys, or all, and then their follow-ups. Return whether none is pending.
 
     Each round finishes the entries that are pending, and their handlers may add entries for the next round. With
-    `keys`, the first failure raises Pending. Without `keys`, an entry that fails is `stuck`, and is not tried again.
+    `keys`, the first failure raises Pending. Without `keys`, an entry that a round leaves unfinished is `stuck`, and
+    later rounds skip it.
 
-    The rounds stop once an `on_refused` handler has added an entry, which is left for the next call. Such an entry is
-    often another attempt, which would fail now, too.
+    The rounds stop early if only stuck entries remain. They also stop once the handler of a refused entry has added a
+    follow-up. Such a follow-up is often another attempt at the same payment, and would be refused now, too. So it is
+    left for the next call.
     """
     left = await _remaining_ids(sender, keys)
     stuck = set[str]()
@@ -68,7 +71,11 @@ async def flush_with_follow_ups(sender: Sender[S], keys: frozenset[str] | None) 
 
 
 async def _remaining_ids(sender: Sender[S], keys: frozenset[str] | None) -> list[str]:
-    """Return some of the pending entries that a `flush` must finish. The list is empty only if there are none."""
+    """Return the ids of some entries that still have to be finished. The list is empty only if there are none.
+
+    Without `keys`, these are the first batch of all pending entries. With `keys`, they are the last pending entry of
+    each key, and the pending follow-ups.
+    """
     if keys is None:
         return [entry.tx_id for entry in await sender.entries.pending_after(0)]
     async with sender.entries.transaction() as session:

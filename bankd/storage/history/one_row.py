@@ -42,9 +42,11 @@ class Layout(NamedTuple):
     targets: int
     amounts: int
     reasons: int
-    # The optional columns that every block has: the name and offset of each one that is not empty.
+    # An optional column, such as the memo, has values for only some rows. The *fixed* ones are present in every block,
+    # and list the positions of those rows. This has the name and the offset of each one that is not empty.
     fixed: tuple[tuple[str, int], ...]
-    # The other optional columns: the name, the offset of the values, and a bitmap of the rows that have a value.
+    # The *numbered* optional columns are present only in blocks that list their numbers. This has the name of each, the
+    # offset of its values, and a bitmap of the rows that have a value.
     numbered: tuple[tuple[str, int, int], ...]
 
 
@@ -64,17 +66,19 @@ def decode_row(row: int, data: bytes, first_row: int, layouts: dict[int, Layout]
 
 def _layout(data: bytes) -> Layout:
     """Skip through a block's columns in the order of `encode_block` (format.py), and record their offsets."""
-    _, at = _number(data, 0, None)  # the first row of each run of rows that share a log index and time
+    # A *run* is a sequence of rows that share a log index and a time. The first column has the first row of each run.
+    _, at = _number(data, 0, None)
     required = []
     fixed = []
     numbered = []
     for skip in (_number, _number, _id, _number, _number, _number, _number):  # the first seven fields of `Layout`
         required.append(at)
         _, at = skip(data, at, None)
-    _, at = _number(data, at, None)  # what was available to refused rows
-    _, at = _text(data, at, None)  # their unknown accounts
+    # Skip two columns that only refused rows use: their available funds, and their unknown account ids.
+    _, at = _number(data, at, None)
+    _, at = _text(data, at, None)
     for name, read in _FIXED_READERS.items():
-        # Each has the positions of the rows with a value, and then those values.
+        # A fixed column has the positions of the rows with a value, as a column of numbers, and then those values.
         count, width, _ = NUMBERS.unpack_from(data, at)
         if count:
             fixed.append((name, at))
@@ -127,6 +131,7 @@ def _row(data: bytes, layout: Layout, row: int, position: int) -> SpilledTransfe
 
 
 def _number(data: bytes, at: int, position: int | None) -> tuple[Any, int]:
+    """Read from a column of numbers. A width of 0 means that all equal the least value, and no steps are stored."""
     count, width, value = NUMBERS.unpack_from(data, at)
     if width >= NEGATIVE:  # The width's top bit is the sign of the least value.
         width, value = width - NEGATIVE, -value
@@ -163,7 +168,11 @@ def _text(data: bytes, at: int, position: int | None) -> tuple[Any, int]:
 
 
 def _id(data: bytes, at: int, position: int | None) -> tuple[Any, int]:
-    """Read from a column of ids, which has the positions of the non-UUIDs, their texts, and the packed UUIDs."""
+    """Read from a column of ids, which stores UUIDs in binary, and any other id as a text.
+
+    It has three parts: the positions of the texts, the texts, and the UUIDs. So an id's place among the UUIDs is its
+    position minus the number of texts before it.
+    """
     # To only skip the column, search for the position -1, which never occurs.
     texts_before, is_text, at = _find(data, at, -1 if position is None else position)
     value, at = _text(data, at, texts_before if is_text else None)

@@ -96,10 +96,15 @@ def decode_notes(message: pb.Transaction) -> Values:
 
 
 def _decode_leg(message: pb.Leg) -> Leg:
-    fields = message.ListFields()  # in the order of their numbers
+    """Decode a leg. Its kind is the name of the one nested message that is set, such as `transfer`.
+
+    The fields of that nested message and the leg's own fields, such as its memo, are merged into one dict of values.
+    """
+    fields = message.ListFields()  # a (descriptor, value) pair for each field that is set, ordered by field number
     if len(fields) == 1 and _NAMES[fields[0][0]] == "transfer":
         transfer_fields = fields[0][1].ListFields()
-        # The fast path: the (descriptor, value) pairs are exactly the source, the target and the amount.
+        # The fast path for a plain transfer. Source, target and amount have the field numbers 1 to 3. So if the third
+        # of three fields is the amount, the other two are the source and the target.
         if len(transfer_fields) == 3 and _NAMES[transfer_fields[2][0]] == "amount":
             return Leg(_TRANSFER, transfer_fields[0][1], transfer_fields[1][1], transfer_fields[2][1])
     kind = _NO_KIND
@@ -125,7 +130,11 @@ def use_message(use: LimitUse) -> bank_pb2.VelocityUse:
 
 
 def _packed_limits(message: pb.VelocityLimits) -> str:
-    """Pack velocity limits. A request may hold 100,000, so read at most one too many, which the ledger refuses."""
+    """Pack velocity limits.
+
+    An invalid request may have 100,000 limits. Only the first VELOCITY_LIMITS_MAX + 1 are converted, which is enough
+    for the ledger to refuse the leg for having too many.
+    """
     return pack_limits([to_value(Limit, one) for one in message.limits[: VELOCITY_LIMITS_MAX + 1]])
 
 
@@ -158,6 +167,7 @@ def message_fields(values: Values) -> dict[str, Any]:
 def version_of_legs(legs: Iterable[Leg]) -> int:
     """Return the lowest cluster version that supports everything that these legs use."""
     version = TRANSACTIONS_SINCE
+    # The features are tested from the newest to the oldest, so a leg's first match is the highest version it needs.
     for leg in legs:
         values = leg.values
         if leg.kind is _EXTEND or "beyond_hold" in values:
@@ -206,7 +216,12 @@ def _add_leg(transaction: pb.Transaction, leg: Leg) -> None:
 
 
 def encode_transactions_done(done: TransactionsDone) -> bytes:
-    """Encode a response. Consecutive outcomes usually differ at most in their amounts, so their bytes are reused."""
+    """Encode a response.
+
+    Consecutive outcomes usually differ at most in their amounts. So each outcome is encoded in two pieces, its amounts
+    and all the rest, and the rest is encoded again only if it differs from that of the previous outcome. If an outcome
+    is the same object as the previous one, both pieces are reused.
+    """
     parts = []
     previous = None
     without_amounts = b""

@@ -5,21 +5,17 @@
 
 One bank writes an ordinary debit as 30.00, and a correction of it as -30.00. Another bank does the opposite. The sign
 of the ordinary figures is the column's "ordinary sign", and a `Reading` is one choice of that sign for every column.
-The first guess comes from the figures themselves:
+The signs are found in two steps:
 
-| column        | its figures                                    | the ordinary sign seems to be |
-|---------------|------------------------------------------------|-------------------------------|
-| debit, credit | add up to less than 0, and most have a minus   | minus                         |
-| debit, credit | are any others                                 | plus                          |
-| fee           | of incoming payments do not add up to 0        | that of their sum             |
-| fee           | of incoming payments add up to 0               | that of the sum of all        |
+1. Each column gets a `Guess` from its own figures (`guess_of_payments` and `guess_of_fees`). The guess is *doubtful*
+   if the figures are so few or so mixed that a correction may have tipped it.
+2. For the doubtful columns both signs are tried, and the `Evidence` chooses among these readings. For debits and
+   credits, the evidence is a running balance in the file, and `--minus` overrides any guess. For fees, it is a running
+   balance and the ledger's bookings. A warning says what decided, or that nothing could.
 
-The guess is trusted if the sum and most figures have that sign, and the sign is plus or comes from incoming payments.
-Otherwise it is doubtful, because a single correction may have tipped it. Then the `Evidence` decides: `--minus`, a
-running balance in the file, or the ledger's bookings. A warning says what decided, or that nothing could.
-
-The ledger is never evidence for debits and credits, because a payment that was booked in the wrong direction would then
-match. For the same reason, the ledger is not consulted about several fees that all have the same sign.
+The ledger is never evidence for debits and credits. If a payment was booked in the wrong direction, the reading that
+fits the ledger would hide that mistake. For the same reason, the ledger is not consulted about several fees that all
+have the same sign.
 """
 
 from collections import Counter
@@ -38,7 +34,8 @@ UNDECIDED: Final = "neither a running balance nor the ledger decides that: check
 BY_BALANCE: Final = "as the running balance shows"
 BY_RISING_BALANCE: Final = f"{BY_BALANCE}, if it rises when money comes in"
 BY_LEDGER: Final = "as the ledger has them (check that they were not booked the wrong way round)"
-MEANINGS: Final = {1: "correction", -1: "ordinary"}  # what --minus calls a figure with a minus, by the ordinary sign
+# The value of --minus for each ordinary sign. If ordinary figures have a plus, a figure with a minus is a "correction".
+MEANINGS: Final = {1: "correction", -1: "ordinary"}
 _RISING: Final = 1  # the sign of a running balance that rises when money comes in
 _FALLING: Final = -1
 
@@ -80,13 +77,19 @@ class Evidence:
     """What can tell an ordinary figure from a correction."""
 
     bookings: Callable[[], Sequence[Booking]] = tuple  # returns the payments of the period; by default none
-    ledger_signs: Sequence[int] = (1, -1)  # 1 if the ledger may have the signs of the file, and -1 if the opposite ones
-    minus: Mapping[str, str] = attrs.Factory(dict)  # one of MEANINGS, by the name of the column
+    # How the ledger's amounts may relate to the file's: 1 for the same signs, and -1 for opposite signs.
+    ledger_signs: Sequence[int] = (1, -1)
+    minus: Mapping[str, str] = attrs.Factory(dict)  # the user's --minus flags: a value of MEANINGS, by column name
     figure_of: Callable[[object], int | None] = lambda cell: None  # returns a cell in minor units, if it is an amount
 
 
 def guess_of_payments(name: str, figures: Sequence[int]) -> Guess:
-    """Guess the ordinary sign of the column "debit" or "credit". Some banks write a minus before every debit."""
+    """Guess the ordinary sign of the column "debit" or "credit".
+
+    The guess is minus if most figures and their sum are negative, and otherwise plus. A plus is trusted if no figure is
+    negative, or if most are positive and the sum is not negative. A minus is trusted only for several debits that all
+    have one, which is common among banks. Any other guess is doubtful.
+    """
     minuses, pluses = sum(figure < 0 for figure in figures), sum(figure > 0 for figure in figures)
     if not minuses or (pluses > minuses and sum(figures) >= 0):
         return Guess(1)
@@ -101,8 +104,12 @@ def guess_of_payments(name: str, figures: Sequence[int]) -> Guess:
 def guess_of_fees(name: str, fees: Sequence[int], amounts: Sequence[int]) -> Guess:
     """Guess the sign of a charged fee. Stripe writes such a fee as 0.59, and PayPal as -0.59.
 
-    `fees` has the column's figure in each row, and `amounts` the amount of that row's payment. Fees on incoming
-    payments show the convention: they are charges, unless a payout has come back with its fee.
+    `fees` has the column's figure in each row, and `amounts` the amount of that row's payment.
+
+    Fees on incoming payments are charges, unless a payout has come back with its fee. So the guess is the sign of their
+    sum. It is doubtful if the column as a whole contradicts it: the total has the other sign, or at least half of the
+    fees do. If the fees on incoming payments add up to 0, the guess is the sign of the total instead. That guess is
+    doubtful if the fees have mixed signs, or if there is only one. If the total is 0, no guess is doubtful.
     """
     of_incoming = sum(fee for fee, amount in zip(fees, amounts, strict=True) if amount > 0)
     total = sum(fees)
@@ -166,8 +173,9 @@ def payment_signs(
 def fee_signs(columns: Sequence[Column], payments: Sequence[Payment], evidence: Evidence, warn: Warn) -> Reading:
     """Return the sign of a charged fee in each column. `payments` has the same rows as each column.
 
-    The possible readings are narrowed down to those that fit both a rising balance and the ledger best, if there are
-    any. The first remaining reading wins. The loop over the columns only prints warnings, which say what has decided.
+    Begin with the readings that fit a running balance, or with all if none does. Among these, prefer the readings that
+    are best by two tests at once: fitting a balance that rises when money comes in, and matching the ledger. The first
+    remaining reading wins. The loop over the columns only prints warnings, which say what has decided.
     """
     guesses = [column.guess for column in columns]
     scores = _Scores(columns, payments, evidence)
@@ -190,8 +198,9 @@ def fee_signs(columns: Sequence[Column], payments: Sequence[Payment], evidence: 
 def _possible_readings(guesses: Sequence[Guess], scores: "_Scores") -> list[Reading]:
     """Return the readings that fit a running balance, or else all.
 
-    The balance of a credit card may be what is owed, which falls when money comes in. So both directions are tried.
-    They can be told apart only if the file also has amounts whose sign is not in doubt.
+    The balance of a credit card may be what is owed, which falls when money comes in. So a rising and a falling
+    balance both count. A reading and its exact opposite then fit equally well, unless the file also has amounts whose
+    sign is not in doubt.
     """
     readings = _readings([guess.sign for guess in guesses], _doubtful(guesses))
     return _best(readings, lambda one: scores.fits_balance(one, _RISING) or scores.fits_balance(one, _FALLING))
@@ -237,12 +246,13 @@ class _Scores:
     _evidence: Evidence
 
     def fits_balance(self, reading: Reading, balance_sign: int) -> bool:
-        """Whether some column changes by the amount of each row, with the oldest row first or last.
+        """Whether one of the file's unused columns is a running balance of the amounts under this reading.
 
-        `balance_sign` is _RISING or _FALLING.
+        `balance_sign` is _RISING or _FALLING. The rows may be in either order, the oldest first or last.
         """
         for balances, sums in product(self._figure_columns, self._running_sums(reading)):
-            # In a running balance, every row implies the same opening balance.
+            # A row's balance minus the sum of the amounts up to that row is the opening balance. In a running balance,
+            # all rows give the same result.
             opening_balances = {balance_sign * balance - sums[row] for row, balance in balances.items()}
             if len(opening_balances) == 1:
                 return True

@@ -84,7 +84,8 @@ def export_lines(
             existing_format = None if force else wide_format.detect_in(stream)
             file_format = existing_format or wide_format
             export_file = ExportFile(stream, file_format, replace=force)
-            # Check the first line, too. The last line alone may be identical in the exports of two accounts.
+            # The export continues after the last line. The first line is checked as well, because the exports of two
+            # accounts may end with the same line. In a file without lines, `check` returns "", and --since applies.
             feed.check(export_file.first_line, file_format)
             position = feed.check(export_file.last_line, file_format) or feed.find(since_ns)
             if since is not None and export_file.last_line:
@@ -144,7 +145,7 @@ class Run:
                 if has_rare_values(CHANGES, rows):
                     break
                 self._write(rows)
-            else:
+            else:  # All changes fit the narrow form.
                 return
         self._file.begin_again(full)
         self.position = begin
@@ -154,8 +155,8 @@ class Run:
     def write_wide(self, lacking: Sequence[Column] = (), name: str = "") -> None:
         """Append the changes to a wide file.
 
-        If an earlier release began the file, it lacks the columns that were added since. These are `lacking`. For each
-        of them, warn once if a row has a value that is lost. `name` is the file's name for that warning.
+        A file that an earlier release began lacks the columns that were added since, which are given in `lacking`. Warn
+        once for each such column in which a row has a value. `name` is the file's name for that warning.
         """
         for rows in map(self._source.rows, self._source.pages(self.position, self._until_ns)):
             self._write([{**NO_CODE, **row} for row in rows])
@@ -250,8 +251,8 @@ class ChangeFeed:
     def check(self, line: bytes, lines: Lines) -> str:
         """Check a line of the file against the bank, and return its position. Return "" for an empty line.
 
-        An earlier release may have written the line, so it may match any form that the change has had. Raises
-        NotContinuable if the bank has no such change at that position.
+        Fetch the change at the line's position, and encode it in every way in which some release may have written it.
+        Raise NotContinuable unless one of these encodings equals the line. Also update `checked_ns` and `lacking_code`.
         """
         if not line:
             return ""
@@ -263,12 +264,13 @@ class ChangeFeed:
             for change in self._first_after(f"{index}_{number - 1}")
             if without_suffix(change.position) == f"{index}_{number}"
         ]
-        # `rows` collects every form in which some release may have written this change.
-        # Use the line's own position: the line or the node may be of an earlier release, whose positions lack a suffix.
+        # Begin with the row as this release writes it, but with the line's own position. The two positions may differ
+        # in the suffix, which earlier releases of bankctl and of the node left out.
         rows: list[Row] = [{**NO_CODE, **row, "position": lines.position_of(line)} for row in self.rows(found)]
         rows = rows if lines.is_wide else [*map(as_narrow, rows)]
-        # Earlier releases left out the columns for cards, waterfalls and spending, which cluster versions 12, 11 and 10
-        # added. A release without the waterfall columns also left out `asked` for a single leg.
+        # Each of the following steps adds variants of the rows so far. Earlier releases left out the columns for cards,
+        # waterfalls and spending, which cluster versions 12, 11 and 10 added. A release without the waterfall columns
+        # also left out `asked` for a single leg.
         rows += [_blanked(row, CARD_COLUMNS) for row in rows]
         if has_rare_values(WATERFALL_COLUMNS, rows):
             earlier = [_blanked(row, WATERFALL_COLUMNS) for row in rows]
@@ -282,7 +284,8 @@ class ChangeFeed:
             return lines.encode([row]).replace(b"'", b"") == line.replace(b"'", b"")
 
         is_same = any(map(is_line, rows))
-        # The default currency may have been given its code after the line was written.
+        # If no variant matches, try them without a currency code. The default currency may have been given its code
+        # after the line was written.
         if not is_same and not any(is_line({**row, **NO_CODE}) for row in rows):
             raise NotContinuable(
                 "a line of it was changed, was undone when a backup was restored, is from another bank, "
@@ -294,7 +297,10 @@ class ChangeFeed:
         return found[0].position
 
     def find(self, since_ns: int) -> str:
-        """Return the position just before the first change at or after `since_ns`, by a binary search of the log."""
+        """Return the position after which the changes at or after `since_ns` begin, by a binary search of the log.
+
+        The position is a bare log index. It is "0", the beginning of the log, if `since_ns` is 0.
+        """
         low = 0
         high = self._context.last_index(read=self._read) if since_ns else 0
         while low < high:

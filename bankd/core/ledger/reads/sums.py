@@ -36,15 +36,17 @@ FINISHED_MAX: Final = 1_024  # results that wait to be fetched; the caller of an
 
 
 class Summation:
-    """One sum in progress, over a copy of the current balances, or over the `past` balances at an earlier `index`.
+    """One sum in progress. By default it copies the current balances, and each `step` adds up a part of the copy.
 
-    `provisional` says that the requested time was still in the future when the sum began. It is not updated if that
-    time passes between two steps, because the copy still lacks the newer transfers.
-
-    If `time_ns` is given, the available funds are added up, too. They depend on the time, because credit can expire.
-
-    `few` restricts the sum to the accounts with these numbers. Nothing is copied then, so the caller must run the
-    single `step` before the ledger changes.
+    Args:
+      index: the log index of the balances.
+      past: the balances of a past moment, by account number, to add up instead of the current ones.
+      provisional: the query's time was still in the future when the sum began. This stays true if that time passes
+        between two steps, because the balances of this sum still lack the newer transfers.
+      time_ns: if given, the available funds at this time are added up, too. An account's funds depend on the time,
+        because it can spend nothing after its `spend_until`.
+      few: if given, the numbers of the only accounts that may match. They are added up in a single step, and nothing is
+        copied. So the caller must run that `step` before the ledger changes.
     """
 
     def __init__(
@@ -79,7 +81,8 @@ class Summation:
         self._counts, self._held_sums, self._incoming_sums = Counter[int](), Counter[int](), Counter[int]()
         self._time_ns = time_ns
         self._bounds = settings.bounds
-        self._unavailable_sums = Counter[int]()  # the balances less what is available
+        # The available funds are computed as the sum of the balances minus this sum of (balance - available funds).
+        self._unavailable_sums = Counter[int]()
         self._without_floor: set[int] = set()  # currencies in which an account can pay any amount
 
     def _copy_if_needed(self, column: Sequence[int]) -> Sequence[int]:
@@ -139,7 +142,7 @@ class Summation:
         self._counts.update(map(currencies.__getitem__, numbers))
 
     def _add_unavailable(self, numbers: Sequence[int], time_ns: int) -> None:
-        """Add up the balances less the available funds. The two are equal for most accounts, which are skipped."""
+        """Add up (balance - available funds) of these accounts. That is 0 for most accounts, which are skipped."""
         balances, held, bounds = self._balances, self._held, self._bounds
         may_differ = [one for one in numbers if bounds[one] is not DEFAULT_BOUNDS or held[one] or balances[one] < 0]
         for number in may_differ:
@@ -192,12 +195,16 @@ class Sums:
     def step(self, query: SumBalances, index: LogIndex, time_ns: int) -> SumsFound | BalancesWanted | None:
         """Do one step towards the answer. `index` and `time_ns` are the present ones.
 
-        Returns the answer, or None if more steps are needed, or `BalancesWanted` if the caller must first read past
+        First the query's indexes are prepared, to find out whether it selects few accounts. If so, its sum is begun and
+        finished in this step. Otherwise the step advances the long sum in progress, even that of another query, or
+        begins one if there is none. A finished sum is kept in `_finished` until `take` removes it.
+
+        Return the answer, or None if more steps are needed, or `BalancesWanted` if the caller must first read past
         balances from history files.
         """
         if query in self._finished:
             return self._finished[query]
-        few = None
+        few = None  # the numbers of the accounts that may match, or None if the sum is long
         is_in_progress = self._running is not None and self._running.query is query
         if not is_in_progress:
             if not self._prepare(query):
@@ -247,6 +254,7 @@ class Sums:
         """Start a sum, or do one step towards the past balances that it needs.
 
         The `Summation` is created only once those balances are known, so that computing them does not block other sums.
+        Until then the result is None or `BalancesWanted`, as for `step`.
         """
         if not (query.at_index or query.at_ns):
             # `@opening` has no floor, so a sum that includes the system accounts has no available funds.

@@ -66,7 +66,7 @@ class IncomingCall:
     trace: bytes | None = None  # the caller's trace context, if it has sent one
     flags: int = 0  # the flags of its frame, which are forwarded with it
     origin: bytes = b""  # who sent a write that a peer has checked and forwarded
-    request: Request | None = None  # what `body` decodes to, if a client in this process has it
+    request: Request | None = None  # the decoded `body`, if the client is in this process and has passed it along
 
     @property
     def deadline_s(self) -> float:
@@ -77,9 +77,10 @@ class IncomingCall:
 
 @attrs.define(eq=False)
 class Session:
-    """One caller's way into the node.
+    """Admits the calls that arrive from one client, or from one peer that forwards them.
 
-    `peer` is the node that forwards the calls, or None for a client. `rights` is None if calls are not checked.
+    `peer` is the forwarding node, or None for a client. `rights` is a function that returns the caller's current
+    rights, or None for an unknown caller. If this session does not check calls, there is no such function.
     """
 
     node: Node
@@ -100,8 +101,8 @@ class Session:
     def take(self, call: IncomingCall, now_s: float, denied: Refusal | None = None, is_counted: bool = False) -> None:
         """Handle a call that arrived at `now_s`. It gets exactly one answer, now or later.
 
-        `denied` is a reason to refuse it that the protocol has found. `is_counted` says that it was already counted
-        towards its caller's rate.
+        The protocol layer passes `denied` if it has already decided to refuse the call. It sets `is_counted` if it has
+        already counted the call towards the caller's rate limit.
 
         Raises:
           ProtocolError: its trace is malformed.
@@ -115,7 +116,8 @@ class Session:
         """Like `take`, but if a check refuses the call, return that refusal. Nothing is answered or logged then.
 
         First check the caller's rights, the node's state and the caller's rate. A follower then forwards a call that
-        needs the leader. Any other call must get a slot in the limiter, and is then decoded and queued.
+        needs the leader. Any other call must get a slot in the limiter, and is then queued. The body is decoded as late
+        as possible: in `_authorize` if the rights depend on it, and otherwise just before the call is queued.
         """
         node, replies = self.node, self.replies
         # This is the decoded request, a reason to refuse the call, or None while the body is not decoded yet.
@@ -134,7 +136,8 @@ class Session:
             return attrs.evolve(request, leader_id=node.replica.raft.leader_id or "")
         if node.draining:
             return SHUTTING_DOWN
-        # Backpressure. If only pending writes cause the congestion, as without a quorum, reads are still served.
+        # Backpressure: refuse calls while too many responses are owed to this caller. Reads are still served if only
+        # pending writes cause the congestion, as happens when there is no quorum.
         if replies.congested and (call.method in WRITES or not replies.congested_by_writes):
             return refusals.overloaded()
         if self.peer is None and not is_counted and not node.rates.count(replies.caller, now_s):
@@ -155,8 +158,8 @@ class Session:
 
     def refuse(self, call: IncomingCall, refusal: Refusal) -> None:
         """Refuse a call, and record that in the audit log, the trace and the counters."""
-        # A new cluster raises its version by itself once all members are connected. An application's first write is
-        # often a transaction, which needs that version, so make the refusal retryable.
+        # A new cluster raises its cluster version by itself once all members are connected. An application's first
+        # write is often a transaction, which needs the raised version. If it comes too early, let the client retry.
         if refusal.reason == CLUSTER_VERSION_TOO_LOW and self.node.replica.awaits_first_raise:
             refusal = refusals.first_raise_pending()
             self.node.loop.wake()
@@ -166,7 +169,8 @@ class Session:
     def refuse_probe(self, call: IncomingCall) -> None:
         """Refuse the health probe of a gateway, which has no token and only wants to know whether there is a leader.
 
-        It comes every second. In the counters and the audit log it would hide the callers that really lack a token.
+        The refusal is neither counted nor audited. A probe comes every second, and would drown out the callers that
+        really lack a token.
         """
         refusal = attrs.evolve(UNAUTHENTICATED, leader_id=self.node.replica.raft.leader_id or "")
         self.replies.push_refusal(call.method, call.call_id, self.node.book.with_address(refusal))
@@ -177,18 +181,21 @@ class Session:
         self.node.refuse(self.replies, call.call_id, call.method, refusal)
 
     def _authorize(self, call: IncomingCall, rights: Rights | None) -> tuple[Request | Refusal | None, bytes]:
-        """Authorize a call. Return (result, origin), where the result is a refusal, the decoded request, or None.
+        """Check a call against the caller's rights, which are None for an unknown caller. Return (result, origin).
 
-        None means that the call is allowed, and did not have to be decoded. The origin is b"" unless it is a write.
+        The result is a refusal if the call is denied. Otherwise it is the decoded request, or None if the check did not
+        need to decode the body. The origin names the caller of a write, and is b"" for any other call.
         """
         replica = self.node.replica
         if rights is None or call.method not in WRITES:
             refusal = check_call(rights, call.method)
+            # A read is decoded only if its caller may read just some accounts, to restrict the query to them.
             if rights is None or refusal is not None or not rights.read_prefixes:
                 return refusal, b""
             return authorize_read(rights, decode_request(call.method, call.body, replica.versions)), b""
         versions = replica.versions
-        # A follower may not know of a cluster upgrade yet, so the leader decides which fields are too new.
+        # A follower may not know of a cluster upgrade yet. So it accepts every field that its release knows, and leaves
+        # it to the leader to refuse those that are too new for the cluster.
         if not replica.leads:
             versions = versions_under(versions.newest, versions.newest)
         return authorize_write(rights, call.method, call.body, versions)
@@ -227,8 +234,8 @@ class Session:
             note, _ = self._audit_and_trace(call)
         replies.expect_answer(answer_bytes, method in WRITES)
         limiter.take(replies.caller, replies.calls)
-        # The rights for a read are checked again when it is answered. But a call that may have changed something always
-        # gets its outcome: a refusal would say that it had no effect.
+        # A pending call with `rights` has them checked again when it is answered. That is done for reads, but not for
+        # the LEADER_ONLY calls. These may have changed something by then, and a refusal would claim that they had not.
         rights = None if method in LEADER_ONLY else self.rights
         if rights is not None and method == DRY_RUN:
             request = authorize_dry_run(request, rights())
@@ -244,8 +251,8 @@ class Session:
         elif not isinstance(request, Read):
             self._submit_cluster_call(call, deadline_ns)
         elif not request.wait_ms:
-            # With this special read, the backup asks the node to check whether another copy of the bank has replaced it
-            # (admission/write_gate.py).
+            # The backup sends this empty read of the log. It also makes the node look for the *note*, a file which says
+            # that another copy of the bank has replaced this one (admission/write_gate.py).
             if isinstance(request.query, ReadLog) and request.query.after == NO_ENTRIES:
                 node.write_gate.read_note(has_peers=bool(node.links))
             calls.append(ReadCall(call, request.query, request.mode, deadline_ns))

@@ -7,8 +7,9 @@ With plain transfers, the same commands and answers give the same state in any o
 updates of a floor, the later update wins. So `TimedBooks` keeps a `fingerprint`, a hash of all order-dependent state,
 by which the search recognizes states that it has visited.
 
-A hold expires for each of its two accounts when the clock of that account passes its time. One clock for the bank would
-connect all calls, and the search could no longer leave those of other accounts for later.
+Each account has its own clock, and a hold expires separately for each of its two accounts, when that account's clock
+reaches the expiry time. With one clock for the whole bank, every call would depend on every other through that clock.
+The search could then no longer order the calls on one account and leave those on other accounts for later.
 
 Limits: holds expire exactly at their time here, while the real ledger falls behind if very many are due (see
 `Times.overload_ns`). The names of authenticated callers are not modelled.
@@ -36,17 +37,22 @@ NEW_VALUES_MAX: Final = 32  # Each copy duplicates the newest layer, so a layer 
 class Layers(MutableMapping[K, V]):
     """A dict whose copies share its older layers. Only the newest layer is written to. None marks a deleted key.
 
-    `essence` returns the part of a value that can depend on the order of commands, or None if no part can.
+    `essence` returns the part of a value that can depend on the order of commands, or None if no part can. Only that
+    part goes into the `fingerprint`. All stored values must be truthy, because the methods test for None by truth.
     """
 
     _essence: Callable[[V], object]
     _new: dict[K, V | None] = attrs.field(factory=dict)
-    _older: tuple[Mapping[K, V | None], ...] = ()
+    _older: tuple[Mapping[K, V | None], ...] = ()  # the shared layers, from newer to older
     _size: int = 0
     fingerprint: int = 0  # 128 bits, of all keys with their essences
 
     def __copy__(self) -> "Layers[K, V]":
-        """Return a copy. Layers of similar size are merged, to keep lookups short without copying a value often."""
+        """Return a copy, which duplicates the newest layer and shares the older ones.
+
+        If the newest layer has grown too large, it first becomes a shared layer. It is then merged with each older
+        layer that is less than four times its size. That keeps the layers few, without copying any value often.
+        """
         if len(self._new) > NEW_VALUES_MAX:
             merged, older = self._new, self._older
             while older and len(older[0]) < 4 * len(merged):
@@ -112,8 +118,13 @@ def _merged(due: _Due | None, other: _Due | None) -> _Due | None:
 
 
 class Clock(NamedTuple):
+    """The time of one account, and the heap of its holds' expiries.
+
+    A heap entry is not removed when its hold ends or is extended, so `advance` skips the entries that are out of date.
+    """
+
     now_ns: int = 0
-    due: _Due | None = None  # the holds of its account; some may have ended, or have a later expiry by now
+    due: _Due | None = None
 
 
 @attrs.define(eq=False)
@@ -155,7 +166,10 @@ class TimedBooks:
         return min([due.due_ns if due else NEVER, ends_ns, *[counter.ends_ns for counter in account.velocity]])
 
     def schedule(self, hold_id: str, before: ReferenceHold | None) -> None:
-        """Schedule an open hold's expiry on the clocks of both its accounts, if the expiry differs from `before`."""
+        """Schedule an open hold's expiry on the clocks of both its accounts, unless the expiry is unchanged.
+
+        `before` is the hold as it was before the write, or None if the hold is new.
+        """
         hold = self.books.holds.get(hold_id)
         if hold and hold.expires_ns is not None and (before is None or before.expires_ns != hold.expires_ns):
             for name in {hold.source, hold.target}:
