@@ -8,8 +8,8 @@ A row without a `tx_id` gets a computed id (see `computed_ids.py`), which has th
 
     [PREFIX]batch-[RUN-]DIGEST-NUMBER[#LEG]        for example: batch-november-3f9c...e1-17#2
 
-DIGEST is a hash of all payments of the file, so everything before NUMBER identifies the file. Payments with other ids
-count as one file if they share a log entry.
+DIGEST is a hash of all payments of the file, so everything before NUMBER identifies the file. A payment without a
+computed id does not show its file. Such payments are taken for one file if they share a log entry.
 
 A file was evidently paid before in two cases:
 - The ids of a row and its twin differ only in how a number is formatted, as 101 and 000101 do.
@@ -34,9 +34,11 @@ from bankctl.batch.sent_before import day_of
 from bankctl.batch.source.numbers import FLOAT_DIGITS_MAX
 from bankd.client import Transfer, TransferRequest
 
-# Limits the lookups of an earlier file's ids. If this many payments match, the rest are assumed to match, too.
+# Limits the lookups in the ledger for one comparison. If this many payments of an earlier file are all in this file,
+# the rest are assumed to be in it, too.
 ASKED_MAX: Final = 200
-# Transactions, and rows with their own id, leave gaps in the numbers of computed ids. A longer gap ends the file.
+# Transactions, and rows with their own id, leave gaps in the numbers of computed ids. After a gap of more numbers than
+# this, an earlier file is taken to have ended.
 GAP_MAX: Final = 10
 SPELLINGS_MAX: Final = 4  # the most spellings that `id_spellings` returns for an id: one exact and three rounded
 
@@ -123,9 +125,12 @@ class Lookalikes:
     def find_repeated_file(self, run: str | None) -> tuple[Lookalike, Transfer] | None:
         """Return a row and its twin if this file repeats an earlier file, and otherwise None.
 
-        An earlier file is a candidate if one of its payments is the twin of a row without an id, and has that row's
-        value date. It is repeated if this file has all its payments. A file whose sending has begun may always go on.
-        With `run`, only a file that was sent under that run name counts. Raises BankError.
+        1. Find the candidates: the earlier files that have the twin of a row without an id, with that row's value date.
+           With `run`, only files that were sent under that run name count.
+        2. Return None if a part of this file is recorded already, so that an interrupted batch can always be finished.
+        3. Take the first candidate whose payments are all in this file.
+
+        Raises BankError.
         """
         # `swapped_date` has day and month exchanged, in case the earlier file was sent with the other --date-order.
         days = ((row, day) for row in self.rows for day in (row.payment.swapped_date, row.payment.value_date) if day)
@@ -187,9 +192,10 @@ class Lookalikes:
         return files
 
     def _repeats(self, file: str | int) -> bool:
-        """Whether this file has all payments of an earlier file.
+        """Whether this file has all payments of the earlier `file`, which is a result of `file_of`.
 
-        A payment that is alone in its log entry counts as a file only if this file has a single row, too.
+        Compare the recent payments of `file` first, and then those that only a lookup by id finds. A payment that is
+        alone in its log entry counts as a file only if this file has a single row, too.
         """
         known = self._files[file]
         keys = Counter(map(key_of, known))
@@ -249,8 +255,8 @@ def possible_roundings(tx_ids: Sequence[str]) -> list[bool]:
     """Return a mask for the result of `id_spellings`: True for each kind of rounding that these ids may have undergone.
 
     A tool that rounds one long id rounds them all. So if a kind of rounding would still change some id, the file has
-    not been through it. In that case 2026122700000010 is simply the next id after 2026122700000009, and must not be
-    taken for its rounded form.
+    not been through it. For example, 2026122700000010 could be 2026122700000009 as LibreOffice saves it. But if the
+    file also has 2026122700000011, nothing was rounded, and 2026122700000010 is simply a new id.
     """
     of_long_ids = (id_spellings(tx_id) for tx_id in tx_ids if len(tx_id) > FLOAT_DIGITS_MAX)
     roundable = [spellings for spellings in of_long_ids if len(spellings) > 1]

@@ -2,16 +2,21 @@
 
 `checks` compares these payments with the file's rows, to warn of duplicates before `bankctl batch` sends them.
 
-The history of either account of a row contains all payments between the two. So the search starts with the account that
-appears in the most rows, and reads its history newest first. An account's priority drops with every page, so a busy
-payer soon gives way to its quiet payees. If the file has many payers and many payees, the search first reads the
-history of the whole bank, for about as long as one request for each account would take.
+A *pair* is the source and the target of a row of the file. The history of either account contains all payments between
+the two, so a pair is *checked* once one of these histories is read back to DAYS days ago. The search has three phases:
 
-The search has a budget, which is counted in listed rows of the history and not in seconds, so that a slow machine finds
-as much as a fast one. Listing a payment takes about half as long as sending one. The budget is three listed rows for
-every ten payments in the file, which adds less than a third to the time of the batch. A small file gets
-LISTED_ROWS_MIN. Once the budget is spent and the caller's `patience_s` has passed, the search ends with a short sample.
-LIMIT_S ends it in any case.
+1. If the file has many payers and many payees, read the history of the whole bank, for about as long as one request
+   for each account would take.
+2. Read the histories of single accounts, newest first, beginning with the account that appears most often in the file.
+   An account's priority drops with every page, so a busy payer soon gives way to its quiet payees.
+3. If pairs are still unchecked, read a short *sample*: at most SAMPLE_PAGES more pages, to check one of them.
+
+The first two phases stop when their budget is spent and the caller's `patience_s` has passed. LIMIT_S ends the search
+in any case.
+
+The budget is counted in listed rows of the history and not in seconds, so that a slow machine finds as much as a fast
+one. It is three listed rows for every ten payments in the file, and at least LISTED_ROWS_MIN. Listing a row takes about
+half as long as sending a payment, so the search adds less than a third to the time of a large batch.
 """
 
 import heapq
@@ -30,7 +35,7 @@ DAYS: Final = 40  # a month, and some days by which its payments may be late
 DAY_NS: Final = 86_400 * 10**9
 LIMIT_S: Final = 10.0  # for the whole search
 SHARE_OF_TIMEOUT: Final = 1 / 3  # The rest of --timeout is for the payments.
-LISTED_PER_ROW: Final = 0.3
+LISTED_PER_ROW: Final = 0.3  # the budget for each row of the file
 LISTED_ROWS_MIN: Final = 3000
 PAGE_COST_ROWS_MIN: Final = 300  # In a long history, a page costs at least as much as listing this many rows.
 # Each distinct log entry on an account's page costs as much as this many rows, because the node reads a block of a
@@ -50,7 +55,7 @@ class Recent:
 
     def __init__(self, context: CommandContext, requests: Sequence[TransferRequest], at_least: int) -> None:
         self.found: dict[str, Transfer] = {}  # by id, including refused transfers and those of other pairs
-        # The pairs that are not fully searched, each with its number of rows in the file.
+        # The pairs that are not checked yet, each with its number of rows in the file.
         self.unchecked = Counter((row.source, row.target) for row in requests)
         self.failure: BankError | None = None  # the error that ended the search before its time limit, if any
         self._context = context
@@ -68,7 +73,7 @@ class Recent:
         self._limit_s = min(LIMIT_S, (context.left_s() or inf) * SHARE_OF_TIMEOUT)
 
     def search(self, patience_s: float) -> None:
-        """Fill `found`, and remove the fully searched pairs from `unchecked`. A failed read only ends the search."""
+        """Fill `found`, and remove the checked pairs from `unchecked`. A failed read only ends the search."""
         try:
             for account in self._accounts_by_priority():
                 if self._budget_rows <= 0 and self._elapsed_s > patience_s:
@@ -110,13 +115,17 @@ class Recent:
                 heapq.heappush(queue, (-rows[account] / (page_number + 1), page_number + 1, account))
 
     def _sample(self) -> Iterator[str]:
-        """Yield the accounts to read in order to finish one unchecked pair. A single match can reveal a paid file."""
+        """Yield an account of the first unchecked pair for each page to read, until that pair is checked.
+
+        One pair is worth the effort, because a single matching payment can show that the whole file was paid before.
+        """
         pair = next(iter(self.unchecked), None)
         if pair is None:
             return
         source, target = pair
         for account in (target, source):
-            if account not in self._page_tokens:  # An account that was begun but not finished is too busy for a sample.
+            # An account with a page token was read in part already, so its history is too long for a sample.
+            if account not in self._page_tokens:
                 while pair in self.unchecked and account not in self._ended:
                     yield account
 
@@ -145,6 +154,7 @@ class Recent:
             # account, so the pairs stay unchecked, and are searched from their other side.
             self._ended.add(account)
         else:
+            # Only the page of an account has a cost for each log entry (ENTRY_COST_ROWS).
             entries = 0 if account is None else len({transfer.index for transfer in page.transfers})
             if 0 < entries * ENTRY_COST_ROWS <= len(page.transfers):
                 self._dense.add(account)
@@ -156,7 +166,7 @@ class Recent:
                 self._finish(account)
 
     def _finish(self, account: str | None) -> None:
-        """Mark all pairs of an account as searched. None stands for the whole bank, and so for every pair."""
+        """Mark all pairs of an account as checked. None stands for the whole bank, and so for every pair."""
         self._ended.add(account)
         for pair in list(self.unchecked) if account is None else self._pairs[account]:
             self.unchecked.pop(pair, None)

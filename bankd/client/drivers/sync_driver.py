@@ -34,13 +34,13 @@ from bankd.wire.refusal_codec import to_error
 
 T = TypeVar("T")
 CONNECTIONS_MAX: Final = 16  # One interpreter cannot keep more connections busy. A node accepts 1,024.
-# A waiting thread tries again this often, even if it is not the next. An interrupt may have swallowed its wake-up, or a
-# signal handler may block the thread ahead of it.
+# A thread that waits for a connection tries again this often, even if it is not first in the queue. An interrupt may
+# have swallowed its wake-up, or a signal handler may block the thread ahead of it.
 RETRY_S: Final = 0.25
 
 
 class Reservation:
-    """The sockets that one call holds, or is about to try."""
+    """The sockets that one call holds, or whose lock it is about to try. `Pool.acquire` fills in the fields."""
 
     sockets: Sockets
     is_borrowed = False  # An outer call of this thread holds their lock, and has lent them.
@@ -91,7 +91,8 @@ class Pool:
     def give_back(self, reservation: Reservation) -> None:
         """End a reservation, and wake the next waiting thread.
 
-        Borrowed sockets can be borrowed again. Others are closed if the client was closed in the middle of their call.
+        Borrowed sockets go back to the outer call that has lent them, and can be borrowed again. If this thread has
+        closed the client in the middle of its own call, as a signal handler may, the call's sockets are closed now.
         """
         if reservation.is_borrowed:
             reservation.sockets.is_lent = True
@@ -169,6 +170,7 @@ def _is_held_by_this_thread(sockets: Sockets) -> bool:
 
 
 def _close(sockets: Sockets) -> None:
+    """Close sockets once they are free. If this thread is using them, it cannot wait, so only mark them as closing."""
     if _is_held_by_this_thread(sockets):
         sockets.close_soon()
     else:

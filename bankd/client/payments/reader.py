@@ -21,8 +21,8 @@ results of earlier steps, so their order is fixed:
     6     the headers of all captured holds           steps 2 and 5    a search for a text on such a header
     7     the refunds to an account that kept money   step 1           to tell a buyer's refund from a waived fee
 
-A step makes no call if it has nothing new to ask for. Step 1 already asks for what the given rows name for step 2, so
-a page of plain payments takes one call.
+A step makes no call if it has nothing new to ask for. The given rows may already name holds and refunded legs, and
+step 1 fetches those right away instead of leaving them to step 2. So a page of plain payments takes one call.
 
 Steps 1 to 6 lead to earlier rows, or to the rows of a hold. A search by text must also go forward, from a match to
 the captures and refunds that inherit its text. `read_with_follow_ups` reads these *follow-ups* in the same steps.
@@ -188,8 +188,8 @@ class PaymentReader(RowCache):
     def linked(self, row: Transfer, *, is_original: bool = False) -> LinkedTransaction:
         """Return a row's transaction with its related rows.
 
-        With `is_original`, the payments that it refunded are not linked, because texts are inherited only one level
-        deep.
+        A refund is linked with the payments that it refunded, its *originals*, by a recursive call with `is_original`.
+        That call leaves out the originals of an original, because texts are inherited only one level deep.
         """
         key = transaction_id(row), is_original
         if key not in self._linked:
@@ -200,9 +200,10 @@ class PaymentReader(RowCache):
         return self._linked[key]
 
     def follow_ups(self, row: Transfer) -> list[Transfer]:
-        """Return one row of each later transaction that may inherit the texts of this row's, the oldest first.
+        """Return one row of each later transaction that may inherit texts from a row's transaction, the oldest first.
 
-        These are the captures of its holds, and the refunds of itself and of these captures.
+        These are the captures of the holds that the transaction placed, and the refunds of the transaction and of those
+        captures.
         """
         later = self._all_captures(row)
         if self._with_originals:

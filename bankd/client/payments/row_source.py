@@ -5,29 +5,35 @@ transfer, a leg of any kind, or the header of a transaction with several legs. `
 *texts* are the memo, the reference and the labels. Only the most selective one, `texts.rarest`, is sent to the node.
 An *undo* lists payments in order to refund them. The names in capitals below are members of `Stage`.
 
-A *scan* lists the rows of the account, the prefix or the bank, and the client compares the texts. The node cannot do
-that, because the text may be on a header, on the leg of another account, on a hold, or on a refunded payment.
+A *scan* (SCAN) lists the rows of the account, the prefix or the bank, and the client compares the texts. The node
+cannot do that, because the text may be on a header, on the leg of another account, on a hold, or on a refunded payment.
+A scan has three variants:
 
-A scan for held payments jumps from one open hold to the next (OPEN_HOLDS). A scan for captures by `leg_amount`
-also lists transfers, because a transfer in the capture's transaction may have that amount (SCAN_WITH_TRANSFERS).
-
-A scan for an amount or for refunded payments gives the node a hint, so that it can leave out most other rows. The code
-calls this prefiltering *sifting*.
+- For held payments, it jumps from one open hold to the next (OPEN_HOLDS).
+- For captures with a given `leg_amount`, it also lists transfers, because a transfer in the capture's transaction may
+  have that amount (SCAN_WITH_TRANSFERS).
+- For an amount or for refunded payments, it gives the node *hints*, with which the node leaves out most other rows. The
+  code calls this prefiltering *sifting*.
 
 A *search by text* (BY_TEXT) asks the node for the rows of the whole bank that have the text, whatever their kind. The
-client then follows each match to its captures and refunds. This is much faster than a scan, but gives no balances.
+client then follows each such *match* to its captures and refunds. This is much faster than a scan, but gives no
+balances.
 
 With `since`, a capture or a refund in the period may match only through a row before the period. For example, a search
-of June for "order-7" must find the June capture of a hold that got this reference in May. Either of two lists finds
-it: the matches before the period (EARLIER_MATCHES, or EARLIER_HOLDS for an undo), or the captures and refunds in the
-period (LINKS_IN_PERIOD). Each can have millions of rows while the other has none. So the client *measures* them: it
-reads a page of each in turn (MEASURE_EARLIER, MEASURE_PERIOD), and uses the list that ends first. The cost is then
-bounded by the size of the period, however old the bank is.
+of June for "order-7" must find the June capture of a hold that got this reference in May. Either of two lists leads
+to that capture:
 
-A *tenant*, a caller that may read only the accounts with certain prefixes, may not search the whole bank (rule K49). A
-search of its prefix misses the headers of transactions, which name no account. It still works for labels, which each
-leg inherits from its header (BY_LABELS_IN_PREFIX). But the prefix must cover all of the tenant's accounts, or a
-matching hold could be outside it.
+- the matches before the period (EARLIER_MATCHES, or EARLIER_HOLDS for an undo)
+- the captures and refunds in the period (LINKS_IN_PERIOD)
+
+Each can have millions of rows while the other has none. So after BY_TEXT the client *measures* them: it reads a page of
+each in turn (MEASURE_EARLIER, MEASURE_PERIOD), and uses the list that ends first. The cost is then bounded by the size
+of the period, however old the bank is.
+
+A *tenant*, a caller that may read only the accounts with certain prefixes, may not search the whole bank (K49 in
+docs/reference/rules.md). A search of its prefix misses the headers of transactions, which name no account. So a tenant
+can search only for labels, which each leg inherits from its header (BY_LABELS_IN_PREFIX). The prefix must also cover
+all of the tenant's accounts, or a matching hold could be outside it. Otherwise the prefix is scanned.
 """
 
 from collections.abc import Sequence
@@ -73,7 +79,8 @@ class RowSource:
     with_refunds: bool  # whether a refund matches through its original; false only for an undo
     is_done: bool = False
     index: int = 0  # Payments that were recorded after this log index are not listed.
-    has_sent_hints: bool = False  # for the last page
+    has_sent_hints: bool = False  # whether the request for the latest page had hints
+    # Finds the open holds for a list of held payments. It is None for other lists, and if `choose_method` drops it.
     _open_holds: OpenHolds | None = attrs.field(init=False, default=None)
     _rows_near_holds: int = attrs.field(init=False, default=ROWS_PER_OPEN_HOLD)  # the next page's size in OPEN_HOLDS
 
@@ -104,8 +111,8 @@ class RowSource:
     async def choose_method(self) -> None:
         """Set the cursor of a new list to the cheapest method. It starts as a plain scan.
 
-        1. For an account or for held payments, look up the reference or the labels first. If few rows have them, the
-           open holds are not needed, and an account is scanned only for the period of those rows.
+        1. If the selection has a reference or labels, and is for an account or for held payments, list the matches. If
+           they are few, do without the open holds, and scan an account only for the period that the matches span.
         2. For held payments, jump between the open holds if one short read finds them all.
         3. Otherwise, without an account, search for the texts if the caller may.
         """
@@ -165,6 +172,7 @@ class RowSource:
         stage = self.cursor.stage
         if stage in (Stage.MEASURE_EARLIER, Stage.MEASURE_PERIOD):
             return await self._measure()
+        # A scan for held payments reads more of the open holds between its pages, until it knows all and can jump.
         if self._open_holds is not None and self.is_scan and (self.cursor.token or stage is Stage.OPEN_HOLDS):
             await self._open_holds.read_some()
             if self._open_holds.are_known and stage is Stage.OPEN_HOLDS:
@@ -177,8 +185,9 @@ class RowSource:
     def stay_on_page(self, page: TransfersPage) -> None:
         """Prepare the cursor to resume in the middle of this page.
 
-        The cursor's offset must still mean the same row then. A page that was filtered by hints has no stable offsets,
-        so the row's own token is used. A first page has no token, so its log index is pinned to keep new payments out.
+        The cursor's `rows_done` must select the same row when the page is read again. A sifted page may have other rows
+        then, so the cursor takes the token of the row itself. A first page has no token and could gain new payments, so
+        its log index is pinned.
         """
         if isinstance(page, SiftedPage):
             self.cursor.token = page.row_tokens[self.cursor.rows_done]
@@ -187,7 +196,7 @@ class RowSource:
             self._pin_index(self.index)
 
     def advance_past_page(self, page: TransfersPage) -> None:
-        """Advance the cursor past a page whose rows are all processed."""
+        """Advance the cursor past a page whose rows are all processed: to the next page, the next stage, or the end."""
         cursor = self.cursor
         texts = self.selection.texts
         relevant = [*filter(self.is_relevant, page.transfers[cursor.rows_done :])]
@@ -198,15 +207,19 @@ class RowSource:
         if cursor.token:
             self._skip_to_open_hold(page.transfers, len(relevant))
         elif cursor.stage is Stage.BY_TEXT and self.selection.since_ns and not texts.rarest.caller:
-            # Next come the captures and refunds of earlier matches. If the text has no index, measure the period first,
-            # because even one page of earlier matches may make the node scan 100,000 rows.
+            # Next come the captures and refunds of earlier matches. A search by caller has none, because it matches
+            # only rows in the period. If the text has no index, measure the period first, because even one page of
+            # earlier matches may make the node scan 100,000 rows.
             next_stage = Stage.MEASURE_EARLIER if texts.are_indexed else Stage.MEASURE_PERIOD
             self.cursor = Cursor(next_stage, until_index=self.index)
         else:
             self.is_done = True
 
     def _skip_to_open_hold(self, page_rows: Sequence[Transfer], open_count: int) -> None:
-        """Skip the rows up to the next open hold, if that is known. `open_count` of the last page's rows were open."""
+        """Move the cursor from the end of a page to the next open hold, if all open holds are known.
+
+        `open_count` is the number of open holds on that page, from which the size of the next page is estimated.
+        """
         holds = self._open_holds
         if holds is None or not holds.are_known or not self.is_scan or not page_rows or self.cursor.rows_done:
             return
@@ -221,6 +234,7 @@ class RowSource:
             self._jump_to(period)
 
     def _jump_to(self, period: range) -> None:
+        """Continue with the rows whose times in nanoseconds are in `period`. An empty period ends the list."""
         self.cursor = Cursor(Stage.OPEN_HOLDS, until_index=self.index, since_ns=period.start, until_ns=period.stop)
         self.is_done = not period
 
@@ -257,7 +271,7 @@ class RowSource:
             return conditions
         if stage is Stage.SCAN_WITH_TRANSFERS:
             return conditions | Conditions(kinds=[*selection.kinds, LegKind.TRANSFER])
-        # Ask for more kinds than holds. To fill a page with holds alone, the node might scan far past the open one.
+        # Ask for payments as well as holds. To fill a page with holds alone, the node might scan far past the open one.
         if stage is Stage.OPEN_HOLDS:
             return conditions | Conditions(kinds=LISTED_KINDS)
         # The other stages belong to a search by text. A row that leads to a wanted payment may have any amount, and may
@@ -277,7 +291,8 @@ class RowSource:
     def _may_sift(self, count: int) -> bool:
         """Whether to send hints, with which the node prefilters the next page (core/ledger/reads/sieve.py).
 
-        A cursor in the middle of a page rules them out, because its offset refers to the unfiltered page.
+        Only a scan without `leg_amount` sends them. For an account or a prefix, the page must have SIFTED_PAGE_MIN rows
+        or more. A cursor in the middle of a page rules them out, because its offset refers to the unfiltered page.
         """
         cursor, selection = self.cursor, self.selection
         # The node's filter may drop captured holds, which an undo needs.
@@ -290,6 +305,7 @@ class RowSource:
     async def _list(
         self, account: str | None, count: int, conditions: Conditions, *, sifted: bool = False
     ) -> TransfersPage:
+        """Ask the node for the page at the cursor's token. Set `index` and `has_sent_hints` for that page."""
         cursor = self.cursor
         count = min(count, PAGE_RECORDS_MAX)
         conditions |= Conditions(until_index=cursor.until_index, read=self.node.mode)

@@ -5,8 +5,9 @@ A node lists only *rows*, the records of the ledger's history: transfers, legs, 
 transaction, and turns that into *lines*: `Payment` objects, each with one amount and one state. It keeps the lines that
 meet the caller's conditions. Some conditions are also sent to the node as *hints*, so that it can leave out rows.
 
-In a search by text, several matches may lead to the same payment: its own rows, its holds, and the payments that it
-refunded. The first of these is its *lead*. A payment is listed only for its lead, so that it comes exactly once.
+In a search by text, a *match* is a row that has the text. Several matches may lead to the same payment: its own rows,
+its holds, and the payments that it refunded. The first of these is the payment's *lead*. A payment is listed only when
+the search reaches its lead, so that it comes exactly once.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -98,7 +99,10 @@ class Search:
         return self._source.is_done
 
     async def next_page(self, limit: int, search_s: float = inf) -> PaymentsPage:
-        """Read on until there are `limit` payments, the list ends, or `search_s` seconds have passed."""
+        """Read on until there are `limit` payments, the list ends, or `search_s` seconds have passed.
+
+        Each pass of the loop lists one page of rows from the node, turns its rows into payments, and moves the cursor.
+        """
         payments: list[Payment] = []
         source = self._source
         now = self.node.client._driver.now
@@ -119,8 +123,8 @@ class Search:
                     source.advance_past_page(page)
                 else:
                     source.stay_on_page(page)
-            # A page that was filtered by hints does not show how far the node has scanned. So after the deadline, fetch
-            # one more row without hints, whose time becomes `reached_ns`.
+            # Stop at the deadline. But a page that was filtered by hints does not show how far the node has scanned. In
+            # that case take one more pass, which fetches a single row without hints. Its time becomes `reached_ns`.
             timed_out = now() >= deadline_s
             if timed_out and not source.has_sent_hints:
                 break
@@ -136,7 +140,7 @@ class Search:
         return PaymentsPage(tuple(payments), token, source.index, stopped_early, self._reached_ns)
 
     async def _consume_page(self, page: TransfersPage, payments: list[Payment], limit: int, deadline_s: float) -> bool:
-        """Append the matches in a node's page to `payments`. Return False if stopped by `limit` or the deadline.
+        """Append the wanted lines of a node's page to `payments`. Return False if stopped by `limit` or the deadline.
 
         The transactions of the candidates are fetched in steps of several at a time, and `candidates_read` counts those
         that are fetched. The cursor follows each row and each line, so the next call can resume where this one stops.
@@ -174,11 +178,12 @@ class Search:
     def _convert_old_cursor(self, reader: PaymentReader, lines: Sequence[Payment]) -> None:
         """Convert `payments_done` in a page token of release 0.5.0 to `lines_done`.
 
-        That release listed one line per transaction, and did not match refunds through their originals.
+        Both say how much of a candidate's `lines` is listed already. That release counted transactions, not lines,
+        and did not list a refund that matches only through its original.
         """
         cursor = self._source.cursor
         searched = self.selection.texts.rarest
-        # For each transaction that the old release would have listed, the number of lines up to its last one.
+        # For each transaction that the old release would have listed, the offset in `lines` after its last line.
         ends = {
             line.transaction.tx_id: end
             for end, line in enumerate(lines, 1)
@@ -190,7 +195,8 @@ class Search:
     def _candidates(self, page: TransfersPage) -> Iterator[Candidate]:
         """Yield the transactions of a page that are not processed yet, and may meet the conditions."""
         source, rows = self._source, page.transfers
-        # A scan can skip a stand-alone hold whose final capture is on this page: the list shows the captures instead.
+        # The list shows a captured hold by its captures. So a scan can skip a hold that is a transaction of its own, if
+        # this page has its final capture: a row that moved money and left nothing held.
         skips_captured = source.is_scan and not self._for_undo
         captured = {row.hold for row in rows if row.held == 0 and row.amount} if skips_captured else set()
         previous_id = source.cursor.last_id
@@ -204,7 +210,7 @@ class Search:
                     yield Candidate(row, offset)
 
     async def _read_next_candidates(self, reader: PaymentReader, candidates: Sequence[Candidate], missing: int) -> int:
-        """Read the first candidates together, about enough for the `missing` payments. Return how many."""
+        """Fetch the transactions of the first candidates, about enough for `missing` more payments. Return how many."""
         count = max(missing, STEP_PAYMENTS if self.selection.is_filtered else STEP_PAYMENTS_MIN)
         rows = next(in_batches([row for row, _ in candidates[:count]], lambda row: row.legs, STEP_LEGS_MAX))
         if self._source.lists_matches:

@@ -75,12 +75,16 @@ def make_lines(
 
     For example, a purchase with a security deposit is both "paid" and "held", each with its own amount.
 
-    `balance` is the account's balance after the transaction, if it is known. `refunded_of` explains `buyers`.
+    The second line has the id of its first hold. The lines of a prefix get the totals of the whole payment.
+
+    `balance` is the account's balance after the transaction, if it is known. `buyers` has the refunds to accounts that
+    both paid and gained money in the transaction (see `refunded_of`).
     """
     legs = party.counted_legs(transaction.legs)
     own_holds = holds_of(legs, holds)
     paying, reserving = _paying_and_reserving(legs)
-    if not reserving or not any(map(has_moved, legs)):
+    pays_and_reserves = reserving and any(map(has_moved, legs))
+    if not pays_and_reserves:
         lines = [_make_line(transaction, legs, own_holds, party, balance, texts_of, buyers)]
     else:
         lines = [_make_line(transaction, paying, own_holds, party, balance, texts_of, buyers)]
@@ -100,8 +104,8 @@ def _paying_and_reserving(legs: Sequence[Transfer]) -> tuple[list[Transfer], lis
 def _with_whole_total(line: Payment, holds: Mapping[str, Hold]) -> Payment:
     """Give a prefix's line the totals of the whole payment. Its state and texts still come from its own legs.
 
-    A transaction that both paid and reserved has two lines for the whole bank, too. The totals then come from the
-    matching one: the holds for a line that only reserves, and the other legs for any other line.
+    If the whole transaction both paid and reserved, only one of the two sides counts. A line that only reserves gets
+    the totals of all holds, and any other line gets those of all legs that are not holds.
     """
     legs = WHOLE_BANK.counted_legs(line.transaction.legs)
     tx_id = line.tx_id
@@ -115,7 +119,8 @@ def _with_whole_total(line: Payment, holds: Mapping[str, Hold]) -> Payment:
             legs = paying
     holds = holds_of(legs, holds)
     if line.state is not PaymentState.HELD and any(hold.state is HoldState.OPEN for hold in holds.values()):
-        # This line holds nothing, so the open holds of other accounts must not determine its amount.
+        # This line holds nothing, but other accounts have open holds. The totals would be what those still reserve, so
+        # keep the line's own amount.
         return attrs.evolve(line, tx_id=tx_id)
     totals = totals_of(sums_of(legs, holds))
     refunded = line.refunded
@@ -137,6 +142,7 @@ def _make_line(
     texts_of: TextsOf,
     buyers: Mapping[str, int],
 ) -> Payment:
+    """Return the line for these legs of a transaction. The other arguments are those of `make_lines`."""
     own_holds = holds_of(legs, holds)
     amount_of = _amount_function(own_holds)
     sums = add_up(legs, amount_of)
@@ -188,9 +194,9 @@ def refunded_of(charges: Sequence[Transfer], currency: str, buyers: Mapping[str,
     pass-through account such as a wallet that a card topped up for the purchase. Money that returns to a net payee does
     not count. For example, a fee that is waived for the shop never reaches the buyer.
 
-    A wallet whose top-up was larger than the price is a net payee, too, so its refund looks like a waived fee. It
-    counts only if the refund named that wallet as its `payer`. `buyers` maps each such wallet to the amount that it got
-    back (refunds/label.py).
+    A wallet whose top-up was larger than the price is a net payee, too, so its refund looks like a waived fee. Money
+    that returns to such a wallet counts only if the refund named the wallet as its `payer`. `buyers` maps each wallet
+    to the amount that it got back in this way (refunds/label.py).
     """
     if not (sums := _paid_and_returned(charges, currency)):
         return 0
@@ -198,7 +204,8 @@ def refunded_of(charges: Sequence[Transfer], currency: str, buyers: Mapping[str,
     payees = {account for account in paid.got if paid.change(account) > 0}
     if not payees:  # The payment was circular, so its reversal may not change any balance either.
         return min(returned.total, paid.total)
-    # `returned` has the direction of the charges, so an account that got money back has a negative change in it.
+    # `returned` adds up the reversed parts as if they still went from payer to payee. So an account that got money back
+    # has a negative change in it.
     payers = returned.paid.keys() - payees
     wallets = payees & buyers.keys()
     got_back = sum(max(-returned.change(account), 0) for account in payers)

@@ -5,9 +5,10 @@ The rules are K16, K23, K27 to K33, K38 to K45, K52 to K58, K61 and K62 in docs/
 Clients call this module before they send, nodes before they propose, and the ledger before it applies. The *fast path*
 functions are shortcuts that recognize common valid transactions; all others get the full check, `validate_transaction`.
 
-`values` are the optional fields of a leg, and `notes` those of a whole transaction. A leg with `continues` pays what
-the leg before it left unpaid, which forms a *chain*. A *waterfall* is a chain from one source to several targets.
-`rest` stands for all that a hold still reserves.
+`values` are the optional fields of a leg or of a transaction. The fast path calls those of a transaction `notes`.
+
+A leg with `continues` pays what the leg before it left unpaid, which forms a *chain*. A *waterfall* is a chain from one
+source to several targets. A leg with `rest` has no amount, and stands for all that its hold still reserves.
 
 A request with one invalid transaction is refused as a whole, and all its ids stay free. The refusal names the
 transaction in `metadata["row"]`, counted from 0, and the leg in `metadata["leg"]`, counted from 1.
@@ -146,8 +147,9 @@ def check_together(commands: Sequence[Command]) -> None:
 def _columns_fit_fast_path(sent: TransactionColumns) -> bool:
     """Whether these transactions are valid, have no labels or chains, and have only legs between two accounts.
 
-    The check goes column by column, in a fraction of the time of `validate_transaction`. A success is remembered in
-    `sent.is_checked`. If the result is false, the transactions may be valid nevertheless.
+    The check goes column by column, in a fraction of the time of `validate_transaction`: first the numbers of legs,
+    then which fields occur together, and then the ids, the amounts and the contents of those fields. A success is
+    remembered in `sent.is_checked`. If the result is false, the transactions may be valid nevertheless.
     """
     if sent.is_checked:
         return True
@@ -156,7 +158,7 @@ def _columns_fit_fast_path(sent: TransactionColumns) -> bool:
     notes = list(filter(None, sent.notes))
     values = list(filter(None, sent.values))
     amounts = sent.amounts
-    # The distinct shapes, as in _FAST_PATH_SHAPES. A transfer without values always fits, and is left out.
+    # Collect the distinct shapes: a kind and the names of the values. A transfer without values always fits.
     shapes = {
         (kind, *leg_values)
         for kind, leg_values in zip(sent.kinds, sent.values, strict=True)
@@ -164,8 +166,8 @@ def _columns_fit_fast_path(sent: TransactionColumns) -> bool:
     }
     if not (all(starmap(_shape_fits_fast_path, shapes)) and all(map(_OF_EVERY_LEG.issuperset, notes))):
         return False
-    # A leg with `rest` must have the amount 0. `rows_well_formed` requires at least 1, so map that 0 to 1, and any
-    # other amount to the invalid 0.
+    # A leg with `rest` must have the amount 0, but `rows_well_formed` accepts only 1 or more. So for such a leg, pass
+    # it 1 if the amount is right, and 0 if it is wrong.
     if values and "rest" in chain(*shapes):
         amounts = [
             int(amount == 0) if "rest" in leg_values else amount
@@ -198,13 +200,14 @@ def _are_valid_values(rows: Sequence[Values]) -> bool:
 def fits_fast_path(tx_id: str, legs: Sequence[Leg], notes: Values = NO_VALUES) -> bool:
     """Whether this is a valid transaction of a few transfers, holds and captures, with short ids in ASCII.
 
-    It has no labels, and its legs name at most a currency, a hold and `rest`. A client asks this first, which takes a
-    third of the time of `validate_transaction`. If it is false, the transaction may be valid nevertheless.
+    Such a transaction has no labels, and its legs name at most a currency, a hold and `rest`. A client calls this
+    first, because it takes a third of the time of `validate_transaction`. If the result is false, the transaction may
+    be valid nevertheless.
     """
     for name, value in notes.items():
         if not (name in _OF_EVERY_LEG and value and values_well_formed(STORED[name], (value,))):
             return False
-    ids = [tx_id]
+    ids = [tx_id]  # The ids of the transaction, its holds and its accounts are checked together at the end.
     for leg in legs:
         kind, source, target, values = leg.kind, leg.source, leg.target, leg.values
         if not (source and target and source != target and SYSTEM_PREFIX not in (source[0], target[0])):
@@ -212,7 +215,7 @@ def fits_fast_path(tx_id: str, legs: Sequence[Leg], notes: Values = NO_VALUES) -
         if values or kind is not _TRANSFER:
             if (kind, *values) not in _FAST_PATH_SHAPES:
                 return False
-            # The call returns a refusal if the currency is invalid. False is `may_remove`.
+            # `_validate_recent_value` returns a refusal for an invalid currency. Its last argument is `may_remove`.
             if "currency" in values and _validate_recent_value("currency", values["currency"], False):
                 return False
             if "hold" in values:
@@ -224,6 +227,7 @@ def fits_fast_path(tx_id: str, legs: Sequence[Leg], notes: Values = NO_VALUES) -
             return False
         ids += source, target
     text = "".join(ids)
+    # If all ids together are within the limit, so is each, and the slower `max` is skipped.
     is_short = len(text) <= HEADER_ID_BYTES_MAX or max(map(len, ids)) <= HEADER_ID_BYTES_MAX
     return 0 < len(legs) <= _FAST_PATH_LEGS_MAX and is_short and all(ids) and text.isascii() and text.isprintable()
 
@@ -244,7 +248,7 @@ def validate_transaction(transaction: Transaction) -> Refusal | None:
         return refuse(CLIENT_TX_ID_INVALID, message, limit=str(HEADER_ID_BYTES_MAX))
     if transaction.values and (refusal := _validate_values(transaction.values, _OF_TRANSACTION, "a transaction")):
         return refusal
-    # Checking all ids together takes as long as checking one.
+    # Checking all account ids together takes as long as checking one. Go leg by leg only to find an invalid one.
     has_valid_ids = are_customers([account for leg in legs for account in _accounts_of(leg)])
     for number, leg in enumerate(legs, 1):
         refusal = None if has_valid_ids else _validate_accounts(leg)
@@ -269,6 +273,7 @@ def _validate_accounts(leg: Leg) -> Refusal | None:
 
 
 def _validate_leg(leg: Leg) -> Refusal | None:
+    """Return why a leg is invalid, or None. Check its kind and amount, then each value, then the values together."""
     kind, values = leg.kind, leg.values
     if kind in WITH_TWO_ACCOUNTS:
         refusal = _validate_leg_amount(leg) or validate_pair(leg.source, leg.target, kind)
@@ -297,7 +302,10 @@ def _validate_leg_amount(leg: Leg) -> Refusal | None:
 
 
 def _validate_link(before: Leg | None, leg: Leg) -> Refusal | None:
-    """Return why a leg cannot continue the one before it (K52, K56), or None."""
+    """Return why a leg cannot continue the one before it (K52, K56), or None. `before` is None for the first leg.
+
+    After a leg with `to_ceiling`, the chain is a waterfall. After any other leg with `up_to`, it pays one target.
+    """
     if before is not None and "to_ceiling" in before.values:
         fault = _fault_in_waterfall(before, leg)
         return refuse(LEG_INVALID, fault) if fault else None
@@ -350,7 +358,8 @@ def _validate_value(name: str, value: Any, may_remove: bool) -> Refusal | None:
         return refuse(LEG_INVALID, f"{name} is empty: leave it out")
     if (refusal := validate_value(STORED[name], value)) is not None:
         return refusal
-    # In packed labels, the two separators are adjacent exactly where a value is empty.
+    # Packed labels are one string, with KEY_END after each key and PAIR_END between the pairs. So with a PAIR_END
+    # appended, the two separators are adjacent exactly where a value is empty.
     if name in ("labels", "account_labels") and not may_remove and KEY_END + PAIR_END in value + PAIR_END:
         return refuse(f"{name.upper()}_INVALID", "a label needs a value; only in an update an empty one removes it")
     return None

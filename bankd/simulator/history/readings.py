@@ -49,17 +49,16 @@ Sum = tuple[int, int]  # the net amount of a set of writes, and the set as a bit
 class Reading:
     """A read of one account, with the writes that were in progress.
 
-    `free` has the writes that may have come before the read, sorted by return. `before` has a bit for each write that
-    certainly came before. `moved` is the balance that was read, less all writes that certainly came before. A subset of
-    `free`, together with writes of unknown outcome, must add up to `moved`.
+    Each concurrent write certainly came before the read, certainly came after it, or is *free*: either is possible.
+    The free writes that the read saw, together with any writes of unknown outcome, must add up to `moved`.
     """
 
     effect: Effect
     account: AccountId
-    free: Sequence[Effect]
-    before: int
-    overlapping: int  # a bit for every write that was concurrent with the read, whether it is in `free` or not
-    moved: int
+    free: Sequence[Effect]  # sorted by return
+    before: int  # a bit for each concurrent write that certainly came before the read
+    overlapping: int  # a bit for every concurrent write, whether it is free or not
+    moved: int  # the balance that was read, less all writes that certainly came before the read
     # Each cut has the number of writes in `free` before it, its time, and its cost.
     _cuts: list[tuple[int, int, float]] = attrs.field(init=False)
 
@@ -208,58 +207,60 @@ def accounts_of(effects: Iterable[Effect]) -> dict[AccountId, list[Effect]]:
 
 
 def overlaps(account: AccountId, effects: Iterable[Effect]) -> Iterator[tuple[Effect, list[Effect], int]]:
-    """Yield each effect that does not change this account, such as a read or a refusal.
+    """Yield (effect, concurrent writes, earlier amount) for each effect that does not change this account.
 
-    Each item also has the concurrent writes to the account, and the net amount of the writes that returned before the
-    effect's call.
+    Such an effect is a read or a refusal, for example. The concurrent writes are those to this account. The earlier
+    amount is the net amount of its writes that had returned when the effect was called.
     """
     effects = sorted(effects, key=lambda effect: effect.called)
     not_called_yet = [effect for effect in reversed(effects) if account in effect.changes]
     in_progress: list[Effect] = []
-    moved = 0
+    earlier_amount = 0
     for effect in effects:
         if account in effect.changes:
             continue
         while not_called_yet and not_called_yet[-1].called <= _returned(effect):
             in_progress.append(not_called_yet.pop())
-        moved += sum(write.changes[account] for write in in_progress if _returned(write) < effect.called)
+        earlier_amount += sum(write.changes[account] for write in in_progress if _returned(write) < effect.called)
         in_progress = [write for write in in_progress if _returned(write) >= effect.called]
-        yield effect, [write for write in in_progress if write.called <= _returned(effect)], moved
+        yield effect, [write for write in in_progress if write.called <= _returned(effect)], earlier_amount
 
 
 def reading_of(effect: Effect, account: AccountId, in_progress: Iterable[Effect], moved: int) -> Reading:
     """Build the `Reading` of the read `effect`, by deciding which of its concurrent writes certainly came before it.
 
-    `in_progress` are those writes. `moved` is the net amount of the writes that had returned when the read was called.
+    `in_progress` and `moved` are the concurrent writes and the earlier amount, as `overlaps` yields them.
     """
     assert effect.seen is not None
     in_progress = sorted(in_progress, key=_returned)
     before = 0
+    certain_amount = moved  # of all writes that certainly came before the read
     free = list[Effect]()
     for write in in_progress:
         came_before = _comes_first(write, effect, account)
         if came_before:
             before |= 1 << write.number
-            moved += write.changes[account]
+            certain_amount += write.changes[account]
         elif came_before is None:
             free.append(write)
     overlapping = sum(1 << write.number for write in in_progress)
     _, balance = effect.seen
-    return Reading(effect, account, free, before, overlapping, balance - moved)
+    return Reading(effect, account, free, before, overlapping, balance - certain_amount)
 
 
 def _comes_first(write: Effect, read: Effect, account: AccountId) -> bool | None:
     """Return whether the write came before the read, or None if that is not known."""
     if any(target == account and status == OPENED for _, target, _, status, _ in write.rows):
         return True  # The read found the account, so it came after the opening.
-    # A real read sees the whole entry at its index, but a refusal can be anywhere among the writes of its entry.
+    # `read` may be a refusal that reports a balance, which can be anywhere among the writes of its log entry. Only a
+    # call that asks for the balance (`reads`) sees the whole entry at its index.
     if write.index is None or read.index is None or (write.index == read.index and not read.reads):
         return None
     return write.index <= read.index
 
 
 def explained(effects: Iterable[Effect]) -> Iterator[tuple[Effect, bool | None]]:
-    """Yield each read of a balance, and whether some set of writes adds up to it (None if there are too many).
+    """Yield each read of a balance, and whether some set of writes adds up to it (None: too many writes to try).
 
     False is reported as a violation, so this function uses no heuristics. It considers every write that may have come
     before the read, and ignores log indexes. An effect is *certain* if its outcome is known, and so is an interval in
@@ -278,17 +279,19 @@ def explained(effects: Iterable[Effect]) -> Iterator[tuple[Effect, bool | None]]
                 doubtful[source].append((effect.call.call_ns, -amount))
                 doubtful[target].append((effect.call.call_ns, amount))
     for account, account_effects in accounts_of(certain).items():
-        for effect, in_progress, moved in overlaps(account, account_effects):
+        for effect, in_progress, earlier_amount in overlaps(account, account_effects):
             if effect.seen is not None and effect.seen[0] == account:
                 changes = [change for called, change in doubtful[account] if called <= _returned(effect)]
                 changes += [write.changes[account] for write in in_progress]
-                yield effect, _adds_up(changes, effect.seen[1] - moved)
+                yield effect, _adds_up(changes, effect.seen[1] - earlier_amount)
 
 
 def _with_certain_interval(effect: Effect) -> Effect | None:
     """Return the effect with an interval in which all its rows took effect together, or None if that is uncertain.
 
-    It is uncertain if an outcome is unknown, or if another call may have decided some rows of a batch.
+    It is uncertain if the outcome of a row is unknown. Otherwise a single row keeps its interval. A batch gets the
+    interval of its call, provided that this call was answered and no other call names one of its ids. Another call may
+    have decided some of the rows at another time.
     """
     call = effect.call
     if effect.returned is None or any(status is None for _, _, _, status, _ in effect.rows):

@@ -15,9 +15,12 @@ verdict. These terms are used here:
 
 The search is best-first, like A*, and goes from read to read. Where the level must change, it tries sets of unknown
 writes that add up to the difference. A transfer changes two accounts, so the reads of the other account soon show
-whether a guess was right. Which sets are likely depends on how answers were lost: one by one, or all for a while
-because a leader had failed. The cost of a guess includes the least that the remaining reads of each account will cost
-(`AccountReads`), whatever happens on the other accounts.
+whether a guess was right.
+
+The cost of a guess has two parts. One is for the writes that it assumes, and depends on how answers were lost: one by
+one (SINGLE), or all for a while because a leader had failed (OUTAGES). The other is for the reads. Like the heuristic
+of A*, it includes a lower bound for the reads that are still to come, which `AccountReads` computes for each account
+alone.
 """
 
 import heapq
@@ -51,8 +54,9 @@ Steps = tuple["Steps", Reading, tuple[int, ...]] | None
 class AccountReads:
     """The reads of one account, with a lower bound for the cost of explaining them.
 
-    `_remaining[n]` has the least cost of explaining read n and all later reads. That depends on the level at read n, so
-    it is a tuple: (the cost for each likely level, the cost for any other level, the minimum of all these costs).
+    `_remaining[n]` has the least cost of explaining read n and all later reads. That cost depends on the level at read
+    n, so each item is a tuple of three: a dict with the cost for each likely level, the cost for any other level, and
+    the minimum of all these costs.
     """
 
     positions: list[int]  # the position of each read, ascending
@@ -202,9 +206,10 @@ class Unknown:
         return cls(known, writes, by_account, reads, ranks)
 
     def guesses(self, tries_max: int, losses: tuple[float, float] = OUTAGES) -> Iterator[list[Effect]]:
-        """Yield guesses, the most promising first. `losses` is OUTAGES or SINGLE.
+        """Yield the guesses that explain all reads, the most promising first. `losses` is OUTAGES or SINGLE.
 
-        Each list has all known effects, and the assumed unknown writes, each with a time by which it took effect.
+        A guess is yielded as a list of all known effects and the assumed unknown writes, each of the latter with a time
+        by which it took effect. The search ends after it has taken `tries_max` states from its queue.
         """
         self._run_cost, self._write_cost = losses
         queue = [(0.0, 0, Guess())]
@@ -226,7 +231,10 @@ class Unknown:
                     heapq.heappush(queue, (after.cost - PROGRESS_BONUS * after.read, -pushed, after))
 
     def _skip_explained_reads(self, guess: Guess) -> Guess:
-        """Advance a guess past the reads that its levels already explain."""
+        """Advance a guess past the reads that its levels already explain.
+
+        Stop at the first read for which another level is likelier, or which cannot have seen the current level.
+        """
         read, changed = guess.read, guess.changed
         while read < len(self._reads):
             reading, read_costs = self._reads[read]
@@ -251,7 +259,8 @@ class Unknown:
         if reading.possible(level) or self._may_have_missed_write(guess, reading):
             account_reads = self.by_account[account]
             cost = account_reads.cost_without_change(position, level)
-            cost -= account_reads.cost(position, level, account in guess.changed)  # The guess includes this already.
+            # `guess.cost` already includes the lower bound for this account's reads, so add only the excess.
+            cost -= account_reads.cost(position, level, account in guess.changed)
             yield attrs.evolve(guess, read=guess.read + 1, cost=guess.cost + cost, changed=guess.changed - {account})
         for cost, subset in self._explanations(guess, reading):
             levels = dict(guess.levels)
@@ -279,7 +288,8 @@ class Unknown:
     def _may_have_missed_write(self, guess: Guess, reading: Reading) -> bool:
         """Whether this read may have missed a write to its account that the guess already includes.
 
-        That is possible if the write was assumed for an earlier read that is concurrent with this one.
+        The guess places each write right before some earlier read. If that read is concurrent with this one, this one
+        may in fact have come first, and missed the write.
         """
         steps = guess.steps
         while steps is not None:

@@ -5,8 +5,10 @@ to the types of `history/records.py`.
 
 Limits:
 - A history has no memos, references or labels of transactions. It has value dates only if the run closes periods, and
-  only on legs. If a call differs from the recorded one by these four alone, its outcome is recorded as unknown.
-- In a run without transactions the same holds for reversals, and for a transfer that is refused as a reversal.
+  only on legs. A call may reuse an id, and differ from the first call only in these four fields. The history cannot
+  explain that id conflict, so it records the call's outcome as unknown.
+- In a run without transactions, the history also leaves out which transfer a reversal pays back. An id conflict in only
+  that field is then recorded as unknown, too, and so is a refusal with INVALID_REVERSAL.
 - A history cannot say which accounts a caller manages. A run in which that matters has no history.
 - Of the reads, it has only balances and the outcomes of transfers.
 
@@ -52,6 +54,7 @@ class HistoryRecorder:
         self._is_recording = not any(submit.unforced for submit in submits)
         self._unrecorded = UNRECORDED if submits else UNRECORDED | {"reverses"}
         versions = {first_version_with(transaction) for submit in submits for transaction in submit.transactions}
+        # Holds, velocity limits and periods depend on the time. A run that may have them records each entry's time.
         self._needs_times = max(versions, default=0) >= HOLDS_SINCE
         legs = (leg for submit in submits for transaction in submit.transactions for leg in transaction.legs)
         self._needs_value_dates = any(leg.kind is LegKind.CLOSE_PERIOD for leg in legs)

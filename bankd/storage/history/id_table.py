@@ -10,8 +10,8 @@ A row that took effect and refers to an earlier one has a *link*: a record under
 - The link of a reversal has its amount. So the ledger learns how much of a transfer was returned without reading its
   reversals, of which there may be a hundred. A collision here would move money, and would do so differently on nodes
   that have other rows in memory. So the hashes of links have 128 bits.
-- The link of a capture, a release or an expiry has the amount 0, which no reversal has. So the lookup that finds a hold
-  also finds all rows that changed it.
+- The link of a capture, a release, an extension or an expiry has the amount 0, which no reversal has. So the lookup
+  that finds a hold also finds all rows that changed it.
 
 numpy sorts and merges in a thread, and lets the event loop run meanwhile. The same work in plain Python would stall the
 loop for seconds.

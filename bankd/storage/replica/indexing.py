@@ -83,7 +83,7 @@ class Indexer:
         report: Report = no_report,
         collected: Mapping[HistoryFile, TableBuilder] | None = None,
     ) -> Work[Spilled | None]:
-        """Index all history files that a snapshot lists. Return them with their indexes, or None if there are none.
+        """Index all history files that a snapshot lists. Return the files with both id indexes, or None without files.
 
         `collected` holds the ids of files that have just been written, so that those need not be read back.
         """
@@ -130,15 +130,16 @@ class Indexer:
             added.append(segment)
             number = segment.contents.files[-1].number + 1
             end_row = segment.contents.end_row
-            if not collected:
+            if not collected:  # Files that have just been written need no progress report.
                 report("history files indexed", min(number, len(files)), len(files))
         loaded = yield from self._merge_and_load(added, _ADDING)
         yield from io_step(partial(index.append, loaded))
 
     def _open_stored(self, names: Sequence[str], first: HistoryFile, files: Sequence[HistoryFile]) -> Segment | None:
-        """Open the first segment in `names` that covers the right files and has an intact filter.
+        """Open the first segment in `names` that matches `files` and has an intact filter. Return None if none does.
 
-        The rest of the segment is verified only when it is read.
+        `first` is the history file with which these segments begin. Only the filter is verified now, and the rest of
+        the segment when it is read.
 
         If `files` come from an older snapshot, a segment may also cover later files. Those must exist, or the segment
         could not be rebuilt.
@@ -156,7 +157,7 @@ class Indexer:
     def _make(
         self, file: HistoryFile, first_row: int, draft_name: str, collected: TableBuilder | None = None
     ) -> Work[Segment]:
-        """Make the segment of one file."""
+        """Make the segment of one file, from its `collected` ids if they are given, and otherwise by reading it."""
         builder = collected or (yield from self._collect(file, first_row))
         table = yield from io_step(builder.table)
         records = len(table.ids) + len(table.links)
@@ -217,7 +218,9 @@ class Indexer:
     # Compaction
 
     def compact(self, listed: Sequence[HistoryFile]) -> Work[bool]:
-        """Rebuild damaged segments, merge those of the files in a durable snapshot, and delete unused ones.
+        """Rebuild damaged segments, merge segments, and delete unused ones.
+
+        `listed` has the history files of a durable snapshot. Only their segments are merged.
 
         Return whether a long merge was in progress, in which case another call may find more to do.
 
@@ -250,13 +253,12 @@ class Indexer:
     def _merge_or_begin(self, index: IdIndex, group: Sequence[Segment]) -> Work[None]:
         """Merge a group of segments now if it is short. Otherwise begin a long merge, unless one is running.
 
-        `short` is the part that is merged now. For a short group, that is the whole group. For a long one, it is the
-        small segments at its end. If those stayed separate, every new id would be looked up in each of their filters
-        until the long merge ends.
+        A long group usually ends with small segments, which are merged with each other first. If they stayed separate,
+        every new id would be looked up in each of their filters until the long merge ends.
         """
         first_file = group[0].contents.files[0].number
         last_file = group[-1].contents.files[-1].number
-        short = group
+        short = group  # the segments that are merged now
         if last_file - first_file + 1 >= LONG_MERGE_FILES_MIN:
             tail_start = last_file + 1 - LONG_MERGE_FILES_MIN // 2
             short = [segment for segment in group if segment.contents.files[0].number >= tail_start]
@@ -265,7 +267,7 @@ class Indexer:
             yield from draft.write(len(draft.contents.files))
             merged = yield from draft.finish()
             yield from io_step(partial(_replace, index, short, [merged]))
-            group = [*group[: -len(short)], merged]
+            group = [*group[: -len(short)], merged]  # Of a short group, only `merged` is left.
         if len(group) > 1 and self._long_merge is None:
             long_draft = yield from self._begin_merge(group, _MERGING_LONG)
             self._long_merge = _LongMerge(index, group, long_draft)
@@ -317,7 +319,9 @@ class Indexer:
             self._store.delete_segments([name for name in self._store.segment_names() if name not in used])
 
     def check(self, file: HistoryFile) -> None:
-        """Verify one history file's share of the index, so that checking all files covers the whole index.
+        """Verify one part of the segment that covers this history file.
+
+        A segment is read in as many parts as it has files, so checking all files covers the whole index.
 
         This call blocks. Raises SegmentUnusable.
         """
@@ -331,11 +335,11 @@ class Indexer:
 
 
 def _files_per_share(file_count: int) -> int:
-    """Return how many files' ids a long merge takes on for each new file: one more than it takes to keep up.
+    """Return the size of a share: how many files' worth of ids a long merge writes for each new history file.
 
-    Long merges make segments of 32 files, of 64, and so on. Only half of all ids are written at each of these sizes:
-    files 0 to 31 become a segment of 32, but files 32 to 63 go straight into one of 64. So each new file causes half a
-    file of work for each size.
+    That is one more than the merges need to keep up with new files. They make segments of 32 files, of 64, and so on.
+    Only half of all ids are written at each of these sizes: files 0 to 31 become a segment of 32, but files 32 to 63 go
+    straight into one of 64. So each new file causes half a file of work for each size.
     """
     size_count = (file_count // LONG_MERGE_FILES_MIN).bit_length()
     files_to_keep_up = (size_count + 1) // 2

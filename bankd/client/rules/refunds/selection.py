@@ -4,8 +4,8 @@
 refunded, and returns a `Part`. reversals.py then works out the amount of each leg. For example, if a cart has paid two
 sellers, `account="seller1"` selects only the legs from or to the first.
 
-- A `Party` is one account, all accounts with a prefix, or the whole bank. It *stands for* the whole payment if every
-  leg that moved money touches it, or if it owns all accounts that paid more than they got.
+- A `Party` is one account, all accounts with a prefix, or the whole bank. A party *stands for* the whole payment if
+  it takes part in every leg that moved money, or if it includes all accounts that paid more than they got.
 - An *income* is money that the payer received in the original from others, such as a top-up (price.py). An income is
   not part of the payer's *price*, and is not reversed.
 - A *waterfall* is a payment that fills several targets in order.
@@ -83,7 +83,7 @@ class Refund:
 
     @property
     def has_only_amount(self) -> bool:
-        """Whether none of `pro_rata`, `account` and `prefix` is given."""
+        """Whether `pro_rata`, `account` and `prefix` are all left out. The refund may still name a `payer`."""
         return not self.pro_rata and self.party == WHOLE_BANK
 
     def given(self) -> dict[str, object]:
@@ -122,7 +122,7 @@ class Part:
 
     original: Transaction
     party: Party = WHOLE_BANK
-    named_payers: frozenset[str] | None = None  # None: the call has no `payer`
+    named_payers: frozenset[str] | None = None  # the accounts that `Refund.payer` names; None without a `payer`
     staying: frozenset[str] = frozenset()  # ids of legs outside the payer's price, which are not reversed
 
     @property
@@ -153,7 +153,7 @@ class Part:
 
     @property
     def currencies(self) -> list[str]:
-        """The codes of the legs that moved money, each once. With a named payer, only of the legs that it paid."""
+        """The distinct currencies of the legs that moved money. With a named payer, only those that it paid in."""
         paid = self.paid if self.named_payers is None else paid_by(self.named_payers, self.paid)
         return [*dict.fromkeys(leg.currency for leg in reversed(paid))]
 
@@ -205,7 +205,7 @@ def select(original: Transaction, refund: Refund) -> Part:
 def needs_pro_rata(part: Part, refund: Refund) -> bool:
     """Whether an amount alone leaves open which legs pay it back (see `Part.has_order`).
 
-    The part is tested twice: as it is, and with its `staying` legs put back. True means that either lacks an order.
+    An amount alone is enough only if the part has an order both as it is, and with its `staying` legs put back.
     """
     stands_for_all = refund.party.stands_for(part.original.legs)
     if not part.has_order:
@@ -239,14 +239,18 @@ def _not_a_payer(part: Part, payer: tuple[str, ...] | Prefix) -> InvalidArgument
 
 
 def _why_inseparable(own: Sequence[Transfer], paid: Sequence[Transfer]) -> str:
-    """Return why reversing only `own`, a subset of `paid`, could leave money in the wrong account, or else ""."""
+    """Return why reversing only `own`, a subset of `paid`, could leave money in the wrong account, or else "".
+
+    There are three such cases: the payment has several currencies, the refund would go to an account that is not a
+    payer of the whole payment, or a payee of `own` has passed money on in a leg that would not be reversed.
+    """
     if own and len({leg.currency for leg in paid}) > 1:  # It might be one side of an exchange.
         return "the payment has several currencies"
     own_payers = payers_of(own)
     if gainers := own_payers - payers_of(paid):
         return f"the money would go to {min(gainers)}, which is not a payer"
-    # An account that pays more than it gets in this part is not its payee. If Ann pays a seller 100 and gets 5 as a
-    # cashback, only the seller is a payee. But if the part is just a voucher that tops Ann up, she is its payee.
+    # The payees are the targets in `own`, except for those that pay more there than they get. If Ann pays a seller 100
+    # and gets 5 as a cashback, only the seller is a payee. But if `own` is just a voucher that tops Ann up, she is one.
     payees = {leg.target for leg in own} - own_payers
     own_ids = {leg.tx_id for leg in own}
     for leg in paid:

@@ -5,12 +5,14 @@ generator, which the ledger advances in short steps so that it never blocks the 
 
 1. Look up the ids that may be in history files.
 2. Copy the currencies, accounts and holds in one atomic step. This pins the log index and the time.
-3. Copy the recorded rows and requests, in several steps. They are immutable, so it is enough to skip those that were
-   recorded after the pinned index.
+3. Copy the recorded rows, and the recorded requests to open accounts, in several steps. They are immutable, so it is
+   enough to skip those that were recorded after the pinned index.
 4. Expire the holds that are due, as the next real entry would. This uses a separate copy, and may free funds.
-5. Apply the commands (`partial_ledger`). A long dry run takes several requests, so the copy is first overwritten with
-   the changes that the client *carries* over from the earlier ones. For a *tenant*, a caller that may read only the
-   account prefixes in `query.within`, other accounts' data is removed.
+5. Apply the commands to the excerpt (`partial_ledger`).
+
+Two things adjust the excerpt before step 5. A client sends a long dry run as several queries, and *carries* the changes
+of the earlier ones over in `query.carried`, which overwrites the excerpt. And for a *tenant*, a caller that may read
+only the account prefixes in `query.within`, the data of other accounts is removed.
 
 The ledger keeps applying entries between steps. If it writes a history file during steps 1 to 3, rows that step 1 did
 not look up may have left the memory, so these steps start over.
@@ -95,11 +97,12 @@ class DryRuns:
                 run.result = run.steps.send(None if run.result is None else self._state.transfers.read_back)
             except StopIteration as end:
                 run.result = end.value
-        # If the run asks for the rows that are loaded already, it only needs another step.
+        # If the run asks again for the rows that were just supplied, return None: it only needs another step.
         return None if run.result == supplied else run.result
 
     def _steps(self, query: DryRun, clock_ns: int) -> Steps[DryRunDone]:
-        names = Names()
+        """Do the five steps in the module's docstring."""
+        names = Names()  # the ids of the accounts, rows, requests and holds that the commands refer to
         for command in query.commands:
             names.add(command)
         yield None
@@ -124,7 +127,7 @@ class DryRuns:
         return DryRunDone(index, *(yield from steps))
 
     def _copy(self, query: DryRun, names: Names, clock_ns: int) -> Steps[_Copy | None]:
-        """Return the copy, or None if a new history file was written meanwhile."""
+        """Do steps 1 to 3. Return the copy, or None if a new history file was written meanwhile."""
         state = self._state
         spilled = state.transfers.spilled
         read_back = NOTHING_READ if spilled is None else (yield from _read_files(spilled, names))
@@ -145,7 +148,7 @@ class DryRuns:
     def _copy_mutable(self, query: DryRun, names: Names, clock_ns: int) -> _Copy:
         """Copy the mutable state: currencies, accounts, holds and totals.
 
-        All requests of a long dry run should see one state, but the ledger moves on between them. So the balances in
+        All queries of a long dry run should see one state, but the ledger moves on between them. So the balances in
         the copy are *rewound* to `query.at_index` by undoing the later rows. If that is impossible, the copy shows the
         present state, and its `index` says so.
         """
@@ -167,7 +170,7 @@ class DryRuns:
             transfers.undo(gains, end)
             # `@opening` gets back the initial balances of the accounts that were opened later.
             gains[OPENING_NUMBER] = sum(accounts.initial_balances(account_count))
-        # A run keeps the time of its first request, unless it had to move on to a newer state.
+        # If the copy is at the requested index, keep the time of the run's first query. Otherwise use the present time.
         kept_ns = query.carried.totals.time_ns if index == at_index else 0
         time_ns = kept_ns or max(clock_ns, self._time_ns)
         callers = {command.caller for command in query.commands if isinstance(command, SubmitTransactions)}

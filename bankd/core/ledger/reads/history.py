@@ -1,11 +1,13 @@
 """Answer `ListTransfers` for the ledger: find one page of the recorded transfers that match a query.
 
 A *row* is the sequence number of a recorded transfer or leg, and a `number` identifies an account (None: the query
-names no account). A range of rows is in page order, with a step of 1 or -1, so `rows[:: rows.step]` always ascends. A
-*tenant* is a caller that may read only the account prefixes in `query.within`.
+names no account). A *tenant* is a caller that may read only the account prefixes in `query.within`.
 
-Each call returns a part of a page (full_pages.py), which takes some milliseconds at most, however many transfers there
-are. plan.py decides which rows it looks at, and where the page ends.
+A `range` of rows is in the order of the page: its step is 1, or -1 with the newest row first. The code uses
+`rows[:: rows.step]` to get the same rows in ascending order.
+
+Each call returns one *part* of a page, and takes some milliseconds at most, however many transfers there are. plan.py
+decides which rows a part looks at, and where the page ends. full_pages.py joins the parts.
 
 All pages show the transfers that were recorded before the first page was made (`Position`). Rows never change, so any
 node that has applied as much as the first one can answer the next page.
@@ -90,6 +92,7 @@ class History:
         return chain(*[self._transfers.block(name, begin, end).values() for name in KEY_COLUMNS])
 
     def _prepare_accounts(self, query: ListTransfers | ListChanges) -> bool:
+        """Do one step of indexing the rows of the query's account or prefix. Return True when nothing is left to do."""
         number = None if query.account is None else self._accounts.numbers.get(query.account)
         if number is None and isinstance(query, ListTransfers) and query.prefix:
             return self._accounts.prepare_page() and (
@@ -113,7 +116,8 @@ class History:
     def page(self, query: ListTransfers, applied_index: LogIndex) -> TransfersPage | NotFound | PageWanted:
         """Answer a query from the state after `applied_index`.
 
-        If the result is a `PageWanted`, the driver must read those rows and pass them to `spilled_page`.
+        First find the range of rows that may match. If the page starts in a history file, return a `PageWanted`: the
+        driver must read those rows, and pass them to `spilled_page`. Otherwise select the matching rows in memory.
         """
         number = None if query.account is None else self._accounts.numbers.get(query.account)
         if number is None and query.account is not None:
@@ -123,17 +127,17 @@ class History:
         position = query.position or Position(applied_index, len(self._transfers), 0)
         begin, end = self._bounds(query, position)
         first_in_memory = self._transfers.first_row
-        in_files = first_in_memory > 0 and not self._is_newer_than_files(number)
+        may_be_in_files = first_in_memory > 0 and not self._is_newer_than_files(number)
         has_work = begin < end or query.position is None  # the first page has a balance, even if no transfer matches
         starts_in_files = end <= first_in_memory if query.newest_first else begin < first_in_memory
-        if in_files and has_work and starts_in_files:
+        if may_be_in_files and has_work and starts_in_files:
             positioned = evolve(query, position=position)
             return self._wanted(positioned, number, begin, min(end, first_in_memory), earlier=query.position)
         plan = Plan.of(query, self._accounts_to_merge(query) if number is None else (number,))
         rows_in_memory = in_page_order(query, max(begin, first_in_memory), end)
         matching_rows, part_end, rows_read = self._select(plan, rows_in_memory)
         next_row = part_end.next_row
-        if next_row is None and in_files and begin < min(end, first_in_memory):
+        if next_row is None and may_be_in_files and begin < min(end, first_in_memory):
             next_row = first_in_memory  # The page goes backwards, and continues in the files.
         return TransfersPage(
             records=self._transfers.records_at(matching_rows),
@@ -192,8 +196,9 @@ class History:
     def _bounds(self, query: ListTransfers, position: Position) -> tuple[int, int]:
         """Return the half-open range of rows that may match, and that no earlier page has covered.
 
-        Times can be looked up only for rows in memory. So if the range may begin in a history file, it begins at row 0,
-        and if it ends in one, its end may be too late. The driver narrows both bounds.
+        Times can be looked up only for rows in memory. So a range that may begin in a history file is returned as
+        beginning at row 0, and a range that ends in a file may be returned with too late an end. The driver narrows
+        both bounds.
         """
         transfers = self._transfers
         begin = transfers.first_row_at(query.since_ns)
@@ -215,7 +220,9 @@ class History:
     def _select(self, plan: Plan, rows: range) -> tuple[Sequence[int], PartEnd, int]:
         """Return the matching rows of a part in page order, where the part ends, and its cost in rows read.
 
-        Testing a row by itself is slower than searching a column, so each tested row counts as several.
+        `_candidates` narrows the rows down, and each candidate is then tested against the whole query, until the page
+        ends or VALUES_READ_MAX were tested. The cost adds up the rows that were searched by column and the tested
+        rows. A test is slower, so each tested row counts as several.
         """
         part = Part(plan, rows)
         found = list[int]()
@@ -356,11 +363,15 @@ class History:
         return self._index.balance_before(number, end if query.newest_first else begin)
 
     def _was_open(self, query: ListTransfers, number: int) -> bool:
-        """Whether the account existed where the first page begins."""
+        """Whether the account existed where the first page begins.
+
+        With the oldest row first, that is at `since_ns`. With the newest first, it is at `until_ns` and `until_index`.
+        """
         created_index, created_ns = self._accounts.created(number)
         moment_ns = query.until_ns if query.newest_first else query.since_ns
         # A time of 0 means the bank's beginning in `since_ns`, but "no end" in `until_ns`.
-        if (moment_ns or not query.newest_first) and created_ns >= moment_ns:
+        has_moment = moment_ns or not query.newest_first
+        if has_moment and created_ns >= moment_ns:
             return False
         return not (query.newest_first and query.until_index and created_index > query.until_index)
 

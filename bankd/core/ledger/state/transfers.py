@@ -2,9 +2,9 @@
 
 Rows are numbered from 0 since the bank began. The appliers `add` the ids of a Raft log entry and then `record` its
 rows, and the modules in reads/ query them. Old rows are *spilled* to history files on disk, and then evicted from
-memory (`forget`). The columns begin at row `self.index.base`, so row `r` is at offset `r - base`. They are trimmed only
-now and then, so `base` may be below `first_row`. A `begin` and an `end` are a half-open range of rows, and a `number`
-identifies an account.
+memory (`forget`). `first_row` is the oldest row that is not evicted. The columns are trimmed only now and then, so they
+may begin earlier, at row `self.index.base`. Row `r` is at offset `r - base` in them. A `begin` and an `end` are a
+half-open range of rows, and a `number` identifies an account.
 
 A transfer is a row in a few columns, which an index finds by its id. There is no object for each transfer, so the
 garbage collector has nothing to visit. With an id of 36 characters, a transfer takes 175 to 200 bytes of memory: 96 for
@@ -16,15 +16,15 @@ Invariants
 - Rows are in the order in which the transfers were decided, and never change. Those before `first_row` are in history
   files, and have left the memory. `read_back` has some of them while one entry or one read needs them.
 - The rows of an entry are consecutive. So its log index and timestamp are stored once, and found by bisection (`runs`).
-- Account number `NO_ACCOUNT` means that no account had this id when the row was recorded, or that the row names no
-  such account. `_unknown_pairs` has both ids if such a row was refused. If the account is opened later, the row stays
-  as it is.
+- A row has the number `NO_ACCOUNT` for a source or target that it does not name, or that did not exist at the time. If
+  such a row was refused, `_unknown_pairs` has the ids of its source and its target. The row does not change if the
+  account is opened later.
 - Only transfers and captures have an amount other than 0, so every sum over the rows that took effect is right.
 - A *reversal* returns money of an earlier transfer, its *original* (K20). `_reversals` maps an original's id to its
   successful reversals in memory. An original has at most REVERSALS_MAX reversals, files included, and together they
   return at most its amount.
-- `first_balances` has the balance of each account before `first_row`, by number. The accounts past its end had their
-  opening balance.
+- `first_balances` has the balance of each account before `first_row`, by number. An account whose number is beyond
+  the end of that array had its opening balance.
 
 Limits: a column can name 2**32 accounts.
 
@@ -189,7 +189,7 @@ class Transfers:
         return self.index.first
 
     def find_write_index(self) -> int | None:
-        """Return the log index of the newest row that is no expiry: 0 if there is none, None if a file may have it."""
+        """Return the log index of the newest row other than an expiry, or 0. Return None if it may be in a file."""
         kinds = self._optional.get("kind")
         for row in reversed(range(self.first_row, len(self))):
             if kinds is None or kinds.at(row) != LegKind.EXPIRE:
@@ -219,7 +219,7 @@ class Transfers:
         for optional in self._optional.values():
             optional.forget(end)
         self.runs.forget(end)
-        forgotten = self.index.forget(end)
+        forgotten = self.index.forget(end)  # how many rows to trim from the columns now, which may be 0
         for column in (self._sources, self._targets, self._amounts, self._statuses):
             del column[:forgotten]
 
@@ -333,9 +333,9 @@ class Transfers:
                 self._by_hold.add([(first + row, id_) for row, id_ in values.items() if rows.statuses[row] == _OK])
 
     def _add_reversals(self, rows: TransferRows) -> bool:
-        """Count the reversals among the rows that were appended last.
+        """Add the successful reversals among `rows`, which were just appended, to `_reversals`.
 
-        Return whether each of them was possible, as far as its original is known.
+        Return whether all were possible. A reversal passes untested if its original may be in an unread history file.
         """
         first = len(self) - len(rows.statuses)
         for offset, reverses in rows.reverses.items():
@@ -400,7 +400,7 @@ class Transfers:
         return Original(source, target, amount - returned, count)
 
     def returned(self, tx_id: TxId, read_back: ReadBack, end: int) -> tuple[int, int]:
-        """Return the sum and the number of the transfers before row `end` that returned money of this one."""
+        """Return the total amount and the number of the reversals of a transfer that are before row `end`."""
         returned, count = read_back.returned.get(tx_id, (0, 0))
         if tx_id not in self._reversals:
             return returned, count
@@ -414,7 +414,7 @@ class Transfers:
         return frozenset([tx_id for tx_id in tx_ids if tx_id not in self._reversals])
 
     def _reversals_of(self, tx_id: TxId) -> dict[TxId, int]:
-        """Return the ids and amounts of the transfers that returned money of this one, in order."""
+        """Return the ids and amounts of the successful reversals of a transfer, in order."""
         spilled = [self.read_back.rows[row].record for row in self.read_back.reversals.get(tx_id, ())]
         amounts = {record.tx_id: record.amount for record in spilled}
         for row in self._reversals.get(tx_id, ()):
@@ -614,8 +614,8 @@ def missing_accounts(
 ) -> tuple[AccountId, ...]:
     """Return which accounts did not exist when a row was refused with INVALID_ACCOUNT.
 
-    The column `undone` marks a side (1: source, 2: target) that the same transaction had opened. That account lost its
-    number only in the rollback, so it is not reported as missing.
+    A transaction may open an account, use it, and then be rolled back, which leaves the row without that account's
+    number. The column `undone` marks such a side (1: source, 2: target), so that it is not reported as missing.
     """
     sides = enumerate(zip(names, (source, target), strict=True), 1)
     return tuple(

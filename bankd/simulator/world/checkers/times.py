@@ -1,7 +1,7 @@
 """Check that entries get the time that a majority of the voters' clocks agree on, whatever the leader's clock (K15).
 
 Nodes read each other's wall clocks with requests and responses, so that a leader with a wrong clock does not put wrong
-timestamps into the log. `Times` checks these timestamps, and `ReadTimes` the time by which a node answers reads.
+timestamps into the log. `Times` checks these timestamps, and `ReadTimes` the time that a node uses in reads.
 
 The checker knows the true clocks from the plan. It ignores a clock that has jumped recently, because nodes may still
 rely on a reading from before the jump.
@@ -9,7 +9,7 @@ rely on a reading from before the jump.
 An entry's time must be near the majority's time, with two exceptions:
 - It may be later if it is at most 1 ns after an earlier entry, because times in the log only rise.
 - It may be earlier if the leader has not heard from that majority, although it has waited for an election timeout. The
-  wait begins at its election, and again at each large jump of its own clock.
+  wait begins when the leader is elected, and starts over at each large jump of the leader's own clock.
 
 K15 and K41 are rules in docs/reference/rules.md.
 
@@ -39,8 +39,8 @@ HEARD_NS: Final = 5 * S  # a node certainly uses a response if it sent the reque
 class Times:
     def __init__(self, plan: Plan, cluster: ClusterRecord) -> None:
         self._cluster = cluster
-        self._clocks = {node: Clock(plan.traits_of(node)) for node in plan.nodes}
-        self._slowest = {node: Clock(plan.traits_of(node)) for node in plan.nodes}  # these never jump ahead
+        self._clocks = {node: Clock(plan.traits_of(node)) for node in plan.nodes}  # the true clocks
+        self._slowest = {node: Clock(plan.traits_of(node)) for node in plan.nodes}  # the same without forward jumps
         drift_ppm = max(abs(plan.traits_of(node).drift_ppm) for node in plan.nodes)
         self._timeout_ns = plan.product.election_timeout_ns
         self._round_trip_ns_max = max(S, 2 * self._timeout_ns)
@@ -54,9 +54,10 @@ class Times:
         # A plan that involves two releases is checked only if all nodes run the new one from start to end.
         all_stay_upgraded = plan.upgraded == set(plan.nodes) and not has_downgrade
         self._all_report_clocks = not plan.is_upgraded or all_stay_upgraded
-        self._jumped_ns: dict[NodeId, int] = {}
+        self._jumped_ns: dict[NodeId, int] = {}  # the simulated time of each clock's last jump
         self._heard_ns: dict[NodeId, dict[NodeId, int]] = {}  # by node and peer: when the answered request was sent
-        self._waits_from_ns: dict[NodeId, int] = {}  # its election or last large jump, on its monotonic clock
+        # For each node: when it was elected or its clock last made a large jump, by its monotonic clock.
+        self._waits_from_ns: dict[NodeId, int] = {}
         self._latest_ns = 0  # the latest time in any entry
 
     def fault_began(self, now_ns: int, fault: Fault) -> None:
@@ -83,7 +84,7 @@ class Times:
                     self._heard_ns[node.name][response.sender] = response.asked_ns
 
     def proposed(self, node: NodeRecord, entries: Sequence[Entry]) -> None:
-        """A leader wrote these entries."""
+        """Check the times of the entries that a leader has written."""
         for entry in entries:
             time_ns = decode_batch(entry.body).time_ns
             if self._is_checked(node, entry):
@@ -102,8 +103,9 @@ class Times:
     def earliest_allowed_ns(self, node: NodeRecord) -> int:
         """Return the earliest time that a leader who hears all running nodes may use now.
 
-        That is normally the time of the majority that agrees. Without one, a leader uses the earliest clock. The leader
-        may have read that clock before it jumped ahead, so the bound uses clocks to which only jumps back are applied.
+        That is normally the time of the majority that agrees, less the tolerance `_near_ns`. If no majority agrees, a
+        leader uses the earliest of the clocks that it has read. Its reading may be from before that clock jumped ahead,
+        so the bound then ignores all forward jumps (`_slowest`).
         """
         wall_times = self._steady_wall_times()
         running = {peer.name for peer in self._cluster.running}
@@ -114,10 +116,11 @@ class Times:
         return min(clock.wall_ns(self._cluster.now_ns) for clock in self._slowest.values()) - self._near_ns
 
     def _is_checked(self, node: NodeRecord, entry: Entry) -> bool:
-        """Whether all nodes exchange clock readings, and the entry follows the leader's newest configuration."""
+        """Whether all nodes exchange clock readings, and the entry comes after the leader's newest configuration."""
         return self._all_report_clocks and node.log.newest.index < entry.index
 
     def _check(self, node: NodeRecord, entry: Entry, time_ns: int) -> None:
+        """Require a time near the majority's, apart from the two exceptions in the module's docstring."""
         agreeing = self._agreeing(node)
         if not agreeing:
             return
@@ -174,19 +177,19 @@ def _agreeing_quorum(node: NodeRecord, wall_times: dict[NodeId, int], agree_ns: 
 class ReadTimes:
     """Checks that in a read, one wrong clock neither makes a hold due nor ends a velocity period early (K41).
 
-    The checker requires that two clocks have reached the time by which a node answers a read. A node uses the last time
-    that it has verified, however long ago that was, and the clocks may have jumped back since. So the checker applies
-    only the forward jumps to its clocks.
+    The answer to such a read depends on what the node takes for the current time. The checker requires that at least
+    two clocks have reached that time. A node uses the last time that it has verified, however long ago that was, and
+    the clocks may have jumped back since. So the checker ignores backward jumps.
 
     Limits: a node is not checked once it has known a cluster of one voter, or a peer that is too old to tell its clock.
     """
 
     def __init__(self, plan: Plan, cluster: ClusterRecord) -> None:
         self._cluster = cluster
-        self._fastest = {node: Clock(plan.traits_of(node)) for node in plan.nodes}  # these never jump back
+        self._fastest = {node: Clock(plan.traits_of(node)) for node in plan.nodes}  # without backward jumps
         self._drift_ppm = max(abs(plan.traits_of(node).drift_ppm) for node in plan.nodes)
         self._near_ns = NEAR_NS + max(S, 2 * plan.product.election_timeout_ns)  # as for an entry
-        self._unchecked: set[NodeId] = set()  # they may rely on one clock
+        self._unchecked: set[NodeId] = set()  # the nodes that may rely on a single clock
 
     def fault_began(self, fault: Fault) -> None:
         if isinstance(fault, ClockJump):
@@ -199,8 +202,9 @@ class ReadTimes:
             self._unchecked.add(node.name)
 
     def is_ahead(self, node: NodeRecord, time_ns: int) -> bool:
-        """Whether the node reads by a time that at most one clock has reached."""
+        """Whether `time_ns`, which the node has used in a read, is a time that fewer than two clocks have reached."""
         now_ns = self._cluster.now_ns
+        # A clock counts if it is within the tolerance, plus what two clocks can have drifted apart since the run began.
         earliest_ns = time_ns - self._near_ns - 2 * self._drift_ppm * now_ns // PPM
         reached = sum(clock.wall_ns(now_ns) >= earliest_ns for clock in self._fastest.values())
         return reached < 2 and node.name not in self._unchecked

@@ -90,8 +90,9 @@ def _credit_has_expired(account: dict[str, Any], row: TransferRecord) -> bool:
 def _is_counted_with_hold(payment: _Payment, counted: Collection[_Payment]) -> bool:
     """Whether the payment adds to a hold that a velocity limit counts already.
 
-    A forced hold is treated as counted, although it is never in `counted`. The ledger may have counted that hold, and
-    then subtracted its releases from the limit's usage. Counting the addition here could report a false violation.
+    A forced hold is treated as counted, although this checker never puts it into `counted`. The ledger does count such
+    a hold for an account that the caller does not manage, and then subtracts its releases from the limit's usage. If
+    the checker counted the additions but missed those releases, it could report a false violation.
     """
     hold = payment.adds_to
     return hold is not None and (hold in counted or "force" in hold.row.optional)
@@ -128,7 +129,7 @@ class _Tracker:
                 yield "M6", f"{row.tx_id} took effect with an account that was never opened: {row}"
             elif row.target and not self._currencies[row.source] == self._currencies[row.target] == row.currency:
                 yield "M6", f"{row.tx_id} moved {row.currency} between accounts of another currency"
-            elif row.kind is LegKind.TRANSFER or "named_hold" in row.optional:
+            elif row.kind is LegKind.TRANSFER or "named_hold" in row.optional:  # It pays without using a hold.
                 yield from self._move_and_reserve(row, 0)
                 yield from self._check_bounds_and_limits(_Payment(row, row.amount))
             elif row.kind is LegKind.HOLD and (held := row.optional["held"]):
@@ -272,6 +273,7 @@ class _Tracker:
         target["incoming"] += reserved
         states = source["state"], target["state"]
         is_frozen = states[0] in ("no-debits", "frozen") or states[1] in ("no-credits", "frozen")
+        # A freeze does not stop a forced leg, or a row that neither moves money nor reserves more, such as a release.
         is_exempt = row.optional.get("force") or not (row.amount or reserved > 0)
         if "closed" in states or (is_frozen and not is_exempt):
             yield "M7", f"{row.tx_id or 'an expiry'} changed an account that is {states[0]} and one that is {states[1]}"

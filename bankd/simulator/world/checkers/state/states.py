@@ -4,12 +4,15 @@ The reference bank is a simple model of the ledger that applies the committed lo
 history. A hold is *due* if its expiry time has come, but no entry has expired it yet. The ids refer to
 docs/reference/guarantees.md and docs/reference/rules.md.
 
-The checker compares digests after every entry that a node applies. A digest covers the effects of an entry, so only the
-first node that applies an entry is compared with the bank. That comparison covers the accounts that the entry touches,
-and the sum of the balances of each currency. Every node must have the right numbers of open and of due holds. At the
-end, and whenever a state comes from a snapshot, the checker compares everything: currencies, closed periods, accounts,
-holds, rows, and their counts. The same snapshot is often restored many times. The checker compares its state once, and
-then checks only the sums and the id index, which each node builds for itself.
+The checker works at three levels:
+
+- After every entry that a node applies, the node's digest must equal that of the other nodes. After each batch of
+  entries, the node must also have the right numbers of open and of due holds.
+- The first node that applies an entry is compared with the reference bank: the accounts that the entry touches, and the
+  sum of the balances of each currency. A digest covers the effects of an entry, so later nodes need no such comparison.
+- At the end of the run, and when a state comes from a snapshot, everything is compared: currencies, closed periods,
+  accounts, holds, rows, and their counts. The same snapshot is often restored many times. After the first time, only
+  the sums and the id index are checked, because each node builds that index for itself.
 """
 
 from collections.abc import Iterator
