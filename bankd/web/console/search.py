@@ -186,13 +186,18 @@ class _Results:
         return False
 
     async def read_as_name_and_words(self, text: str, day: date | None) -> None:
-        """Search `ann rent` and `ann today` in Ann's accounts."""
+        """Search `ann rent`, `ann today` and `ann rent 21.60` in Ann's accounts."""
         name, _, words = " ".join(text.split()).partition(" ")
-        if name and (words or day) and not self._is_amount(text) and not self._is_amount(words):
-            with suppress(ValueError, InvalidArgument):  # `read_as_words` has already added a hint for this error.
-                await self._search_customer(
-                    name.removesuffix(":"), "with these words" if words else "made", {"words": words}, day
-                )
+        if not name or not (words or day) or self._is_amount(text) or self._is_amount(words):
+            return
+        name = name.removesuffix(":")
+        with suppress(ValueError, InvalidArgument):  # `read_as_words` has already added a hint for this error.
+            description = "with these words" if words else "made"
+            is_customer = await self._search_customer(name, description, {"words": words}, day)
+            amount, other_words = self._split_amount(words)
+            if is_customer and amount:  # The number may be an amount, or a word of the memo, as in `ann invoice 1042`.
+                query = {"amount": amount, "words": " ".join(other_words)}
+                await self._search_customer(name, f"of {amount} with the other words", query, day)
 
     async def read_as_words_and_amount(self, text: str, day: date | None) -> None:
         """Search `water 21.60` and `21.60 water` by the memo and the total."""
@@ -218,11 +223,12 @@ class _Results:
     def _is_words_and_amount(self, text: str) -> bool:
         """Whether the text consists of words and an amount, such as `water 49.90`.
 
-        A currency does not count as a word: in a bank without dollars, `49.90 USD` is an invalid amount.
+        A currency does not count as a word: in a bank without dollars, `49.90 USD` is an invalid amount. Nor does a
+        label such as `order=7`, because no search combines a label with an amount.
         """
         _, words = self._split_amount(text)
         has_currency = any(names_currency(word, self.visit.currencies) for word in words)
-        return any(map(str.isalpha, "".join(words))) and not has_currency
+        return any(map(str.isalpha, "".join(words))) and not has_currency and "=" not in text
 
     async def _search_customer(self, name: str, description: str, wanted: Mapping[str, str], day: date | None) -> bool:
         """Search the payments of each owner with this name. Return whether there is such an owner."""

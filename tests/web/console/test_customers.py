@@ -205,6 +205,8 @@ def test_many_ids_that_end_with_a_name_do_not_hide_the_id_that_begins_with_it(we
         ("credit:42: nonsense", []),
         ("4 18.00", ["sale"]),  # The customer's line shows 18.00, but no leg and no single account does.
         ("fees 2.00", ["sale"]),
+        ("fees water 33.10", ["water-3310"]),
+        ("ann water 33.10", []),
     ],
 )
 def test_a_name_with_an_amount_finds_only_the_payments_of_that_customer(web, text, found):
@@ -224,6 +226,10 @@ def test_words_with_an_amount_that_match_nothing_are_not_called_unreadable(web, 
     assert "could not read" not in shown
     assert "Nothing was found" in shown
     assert "with the other words" in shown
+
+
+def test_a_label_with_an_amount_is_called_unreadable_because_no_search_combines_them(web):
+    assert "could not read" in read(web, "/search", q="order=7 33.10")
 
 
 @pytest.mark.parametrize(
