@@ -87,10 +87,20 @@ async def balance_at(client, node_id, mode=LINEARIZABLE):
         return (await driver.run(calls.get_balance("b", mode), 30)).balance
 
 
+async def add_learner(cluster, client):
+    await cluster.join("n4", cluster.node_ids[0])
+    [learner] = (await client.bank.cluster.add_node("n4", learner=True, timeout_s=30)).learners
+    cluster.took_in(learner)
+    await cluster.wait_until(lambda: cluster.node(learner).replica.ledger.account_count == 2)
+    return learner
+
+
 @pytest.mark.gate(cases=None)
-async def test_node_whose_disk_hangs_refuses_only_the_reads_whose_index_it_lacks(cluster, client, faults):
+@pytest.mark.parametrize("role", ["follower", "learner"])
+async def test_node_whose_disk_hangs_refuses_only_the_reads_whose_index_it_lacks(cluster, client, faults, role):
     await open_two(client)
-    victim, old_index = cluster.followers()[0], client.seen_index
+    old_index = client.seen_index
+    victim = cluster.followers()[0] if role == "follower" else await add_learner(cluster, client)
     faults.hang_disk(victim)
     await client.move("a", "b", 1)  # The node has this entry in its memory.
     await trio.sleep(2)
