@@ -78,6 +78,33 @@ def test_large_request_without_rights_takes_no_memory_and_is_refused_with_its_re
     run(scenario)
 
 
+async def drip(caller, seconds):
+    """Send a request at four bytes a second. Return the kinds of the frames that came, and whether the node closed."""
+    kinds = []
+    try:
+        for byte in LARGEST[: 4 * seconds]:
+            await caller.stream.send_all(bytes((byte,)))
+            with trio.move_on_after(0.25):
+                while True:
+                    kinds.append((await caller.receive()).kind)
+    except (trio.EndOfChannel, trio.BrokenResourceError):
+        return set(kinds), True
+    return set(kinds), False
+
+
+@pytest.mark.clusters
+def test_request_that_drips_in_gets_no_sign_of_life_and_no_more_time_without_rights(run):
+    """The node's pings are for large requests on slow links. They would keep a client on a useless connection."""
+
+    async def scenario(world, dial):
+        seconds = UNTRUSTED_CHECKS_MAX + UNTRUSTED_LEAVE_CHECKS + 2
+        assert await drip(await dial(), seconds) == ({FrameKind.GOAWAY}, True)
+        kinds, _ = await drip(await dial(TOKENS[Role.ADMIN]), seconds)
+        assert FrameKind.PING not in kinds
+
+    run(scenario)
+
+
 def pay_much():
     rows = 1000
     return encode_submit_transfers([f"{row:0100}" for row in range(rows)], ["a"] * rows, ["b"] * rows, [1] * rows)
