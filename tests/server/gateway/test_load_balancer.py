@@ -1,5 +1,9 @@
-"""HAProxy, as deploy/haproxy configures it, before two gateways: callers never notice that one of them stops."""
+"""HAProxy, as deploy/haproxy configures it, before two gateways: callers never notice that one of them stops.
 
+HAProxy also accepts the manual's variant of that file for nodes.
+"""
+
+import re
 import signal
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
@@ -15,6 +19,7 @@ from bankd.errors import Exit
 from bankd.pb import bank_pb2
 from tests import ROOT
 from tests.client.fake_server import FakeServer
+from tests.project.pages import blocks
 from tests.requirements import needs
 from tests.server.gateway.harness.calls import DEADLINE_S, Bank
 from tests.server.gateway.harness.process import GatewayProcess, free_address
@@ -43,6 +48,17 @@ def bank_node(certificates):
         yield server
 
 
+def write_configuration(folder, text, files, replacements):
+    """Write a configuration with our certificates and these replacements, and return its path."""
+    (folder / "bank.pem").write_bytes(Path(files.certificate).read_bytes() + Path(files.key).read_bytes())
+    paths = {"/etc/haproxy/bank.pem": str(folder / "bank.pem"), "/etc/haproxy/ca.pem": str(files.ca)}
+    for written, ours in (paths | replacements).items():
+        assert text.count(written) == 1, written
+        text = text.replace(written, ours)
+    (folder / "haproxy.cfg").write_text(text)
+    return folder / "haproxy.cfg"
+
+
 @contextmanager
 def balanced(folder, certificates, bank_node):
     """HAProxy's address, and the two gateways."""
@@ -58,23 +74,16 @@ def balanced(folder, certificates, bank_node):
         for gateway in gateways:
             with gateway.channel() as channel:
                 assert SERVING in watch(channel)
-        (folder / "bank.pem").write_bytes(Path(files.certificate).read_bytes() + Path(files.key).read_bytes())
         adapted = {
             ":50050": address,
-            "/etc/haproxy/bank.pem": str(folder / "bank.pem"),
-            "/etc/haproxy/ca.pem": str(files.ca),
             " port 7402": "",
             "10.0.0.4:50052": f"{places[0]} port {places[1].split(':')[1]}",
             "10.0.0.5:50052": f"{places[2]} port {places[3].split(':')[1]}",
             "gateway1.example.com": "localhost",
             "gateway2.example.com": "localhost",
         }
-        text = CONFIGURATION.read_text()
-        for written, ours in adapted.items():
-            assert text.count(written) == 1, written
-            text = text.replace(written, ours)
-        (folder / "haproxy.cfg").write_text(text)
-        running = subprocess.Popen([program, "-f", folder / "haproxy.cfg"])
+        path = write_configuration(folder, CONFIGURATION.read_text(), files, adapted)
+        running = subprocess.Popen([program, "-f", path])
         stack.callback(running.wait)
         stack.callback(running.kill)
         yield address, gateways
@@ -115,3 +124,14 @@ def test_no_call_fails_while_a_gateway_stops(tmp_path, certificates, bank_node):
 def wait_for_transfers(done):
     wanted = len(done) + TRANSFERS_BETWEEN
     wait_until(f"{wanted} transfers are done", lambda: len(done) >= wanted)
+
+
+@pytest.mark.tools
+def test_haproxy_accepts_the_server_line_of_the_manual_for_a_node(tmp_path, certificates):
+    [line] = [block for block in blocks(ROOT / "docs/operate/deploy.md", "text") if block.split()[0] == "server"]
+    text, replaced = re.subn(r"(?m)(^ +server .*\n){2}", line, CONFIGURATION.read_text())
+    assert replaced == 1
+    adapted = {":50050": "localhost:50050", "10.0.0.1": "localhost", "n1.example.com": "localhost"}
+    path = write_configuration(tmp_path, text, certificates.issue(client("balancer"), hosts=["localhost"]), adapted)
+    checked = subprocess.run([needs("haproxy"), "-c", "-f", path], capture_output=True, text=True)
+    assert checked.returncode == 0, checked.stderr
