@@ -16,7 +16,7 @@ x-node: &node
   depends_on:
     setup: {condition: service_completed_successfully}
   environment: # for `docker compose exec n1 bankctl`
-    BANKCTL_ENDPOINTS: n1,n2,n3
+    BANKCTL_ENDPOINTS: bank://n1,n2,n3/main # BANKCTL_CLUSTER would refuse a copy with another name in `--data`
     BANKCTL_CA: certs/ca.pem
     BANKCTL_TOKEN_FILE: admin.token
 
