@@ -17,7 +17,7 @@ from bench.harness.table import markdown, number
 COMMAND: Final = "python -m bench.readme"
 ZONES_PLACE: Final = f"{COMMAND} (zones)"
 KEYS: Final = ("one-python-caller", "shared-client", "checkouts", "card-payments", "real-transfers", "real-checkouts")
-COLUMNS: Final = (comparison.OURS, "PostgreSQL", "times as fast as PostgreSQL")
+COLUMNS: Final = (comparison.OURS, "PostgreSQL", "speedup over PostgreSQL")
 HEAD: Final = (*COLUMNS[:-1], "speedup (min .. max)")
 START_TIME: Final = re.compile(r"(?<=A new process needs \[)[\d.]+(?= s\])")
 

@@ -36,7 +36,7 @@ class Row:
     def key_of(self, system: str) -> str:
         return (self.our_key if system == OURS else self.peer_key) or self.key
 
-    def times_as_fast(self, ours: float, theirs: float) -> float:
+    def speedup(self, ours: float, theirs: float) -> float:
         return ours / theirs if self.unit == "/s" else theirs / ours
 
 
@@ -93,10 +93,10 @@ class Comparison:
         return [found[key] for found in self._rounds if key in found]
 
     def ratios(self, row: Row, peer: str) -> list[float]:
-        """How many times as fast as a peer we are, in each round."""
+        """Our speedup over a peer, in each round."""
         both = [(row.key_of(system), system) for system in (OURS, peer)]
         return [
-            row.times_as_fast(*(found[key].value for key in both))
+            row.speedup(*(found[key].value for key in both))
             for found in self._rounds
             if all(key in found for key in both)
         ]
@@ -104,7 +104,7 @@ class Comparison:
     def speed_table(self) -> str:
         """Medians, with the least and the most, and ratios of the same round."""
         peers = [system for system in self.systems if system != OURS] if OURS in self.systems else []
-        head = ["", *self.systems, *(f"times as fast as {peer}" for peer in peers)]
+        head = ["", *self.systems, *(f"speedup over {peer}" for peer in peers)]
         lines = []
         for row in self.rows:
             values = [[measured.value for measured in self.of(row, system)] for system in self.systems]

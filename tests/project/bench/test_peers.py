@@ -71,7 +71,7 @@ def comparison_of(row, *rounds):
 
 
 @pytest.mark.parametrize(("row", "ours", "theirs"), [(RATE, 300.0, 100.0), (LATENCY, 1.0, 3.0)])
-def test_three_times_as_fast_means_a_third_of_the_time_or_three_times_the_rate(row, ours, theirs):
+def test_speedup_of_three_means_a_third_of_the_time_or_three_times_the_rate(row, ours, theirs):
     assert comparison_of(row, (ours, theirs)).ratios(row, "other") == [3.0]
 
 
@@ -81,6 +81,7 @@ def test_ratio_compares_figures_of_the_same_round_only():
 
 def test_tables_have_medians_spreads_and_ratios():
     comparison = comparison_of(RATE, (2000.0, 1000.0), (4000.0, 1000.0), (3000.0, 1000.0))
+    assert "| speedup over other " in comparison.speed_table().splitlines()[0]
     assert [cell.strip() for cell in comparison.speed_table().splitlines()[2].split("|")[2:-1]] == [
         "3,000 (2,000 .. 4,000)", "1,000 (1,000 .. 1,000)", "3.00 (2.00 .. 4.00)",
     ]  # fmt: skip
