@@ -87,11 +87,11 @@ class Transfer:
     - A ceiling: the room below the ceiling. If the row has `left_over`, what all targets of its waterfall could take.
     - A failed check: the value that the check found.
 
-    A capture with `beyond_hold` has in `beyond` the part of its amount that no hold covered. A refusal is about that
+    In a capture with `beyond_hold`, `beyond` is the part of the amount that no hold covered. A refusal is about that
     part alone. If the capture took nothing from a hold, `hold` is empty, and `named_hold` has the id that was sent.
 
-    An extension has the amount that it added in `asked`. If it named an expiry, the hold lasts at least until its
-    `expires_at`.
+    In an extension of a hold, `asked` is the amount that was added. If the extension named an expiry, the hold lasts at
+    least until the extension's `expires_at`.
     """
 
     tx_id: str
@@ -116,19 +116,23 @@ class Transfer:
     currency: str = attrs.field(default="", eq=False)  # its code; empty for the default currency
     exponent: int = attrs.field(default=EXPONENT, eq=False)  # the decimals of the currency
     caller: str = attrs.field(default="", eq=False)  # the authenticated caller that first sent it
-    kind: LegKind = LegKind.TRANSFER
+
+    # Legs of transactions
+    kind: LegKind = LegKind.TRANSFER  # what the row is, such as a transfer, a hold or a capture
     leg: int = 0  # its number in a transaction of several legs, counted from 1; otherwise 0
     legs: int = 0  # how many legs that transaction has; otherwise 0
     value_date: date | None = None
     labels: Mapping[str, str] = NO_FIELDS  # of its transaction
     asked: int = 0  # with `up_to` or in a chain, the most that it could move; in a hold or a release, its amount
-    up_to: bool = False
-    sweep: bool = False
-    force: bool = False
+    up_to: bool = False  # it took at most what its source had available
+    sweep: bool = False  # with `up_to`, it took only what its source had above 0
+    force: bool = False  # it was forced, which skips checks such as a freeze
     # The arguments of a leg that is not a transfer: floor, ceiling, state, account_labels, exist_ok, balance_min,
     # balance_max, available_min, available_max, exponent, is_default, velocity, expires_in_ms, never_expires, last_day,
     # and spend_until, which is a datetime or NEVER.
     settings: Mapping[str, Any] = NO_FIELDS
+
+    # Holds and velocity limits
     hold: str = ""  # in an extension, a capture, a release or an expiry, the id of the hold
     # The next two are set in a row that placed or changed a hold. In the response to a write they are None unless
     # they follow from the request, so comparisons ignore both.
@@ -138,13 +142,17 @@ class Transfer:
     keep_open: bool = False  # it is a capture with `final=False`
     expires_ns: int | None = None  # when a hold that took effect is due; None: never
     exceeded: LimitUse | None = None  # with VELOCITY_EXCEEDED, the limit and what was used of it
+
+    # Chains
     continues: bool = False  # it covered only what the preceding legs had not; `asked` is the whole amount
     to_ceiling: bool = False  # it moved at most what its target could take
     at_most: int | None = None  # the cap on its part of a chain
     left_over: int = 0  # with CEILING_EXCEEDED in the last leg of a waterfall, what no target could take
+
+    # Captures beyond a hold
     beyond_hold: bool = False  # it is a capture that may take more than is held
-    beyond: int = 0
-    named_hold: str = ""
+    beyond: int = 0  # the part of its amount that no hold covered
+    named_hold: str = ""  # the id of the hold that it named, if it took nothing from that hold
 
     def __bool__(self) -> bool:
         """Return True, with a RuntimeWarning if this is the result of a write that is not `ok`."""

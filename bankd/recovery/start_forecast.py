@@ -59,7 +59,10 @@ class Start:
 
 @attrs.frozen
 class Evidence:
-    """The results of the file checks, from which the start is predicted."""
+    """The results of the file checks, from which the start is predicted.
+
+    A `FileCheck` has report `lines` if its file exists, and a `content` if the file could also be read.
+    """
 
     identity: Identity | None  # None if META is missing or damaged
     marker: FileCheck[RefillMarker]  # the file REFILL, which exists while a node is refilling
@@ -76,13 +79,16 @@ class Evidence:
 
     @property
     def unfinished_refill(self) -> RefillMarker | None:
-        """The REFILL marker, if the log has not been replaced yet."""
+        """The REFILL marker, if the node stopped after writing it, and before replacing its log."""
         marker = self.marker.content
         return None if marker is None or marker.has_new_log(self.log.last_sequence) else marker
 
     @property
     def snapshots_obstacle(self) -> str | None:
-        """Why the snapshots prevent a start, or None. A node does not read snapshots that it is about to discard."""
+        """Why the snapshots prevent a start, or None.
+
+        If the REFILL marker has `state_is_void`, the node discards its snapshots without reading them.
+        """
         if self.unfinished_refill is not None and self.unfinished_refill.state_is_void:
             return None
         return next(
@@ -99,7 +105,7 @@ class Evidence:
         """Why `wal/STATE`, the copy of the term and vote, prevents a start, or None."""
         state, identity = self.state, self.identity
         if state.content is None:
-            return f"the disk cannot read {state.file}" if state.lines else None  # It has `lines` if the file exists.
+            return f"the disk cannot read {state.file}" if state.lines else None
         record = state.content.newest
         if record is None or identity is None or record.owner == Owner.of(identity):
             return None
@@ -107,7 +113,10 @@ class Evidence:
 
     @property
     def state_doubt(self) -> str | None:
-        """Why `wal/STATE` alone does not establish the term and vote, or None if it does."""
+        """Why `wal/STATE` alone does not establish the term and vote, or None if it does.
+
+        The text follows the word "expected" in a message.
+        """
         return f"{self.state.file}, which is missing" if self.state.content is None else self.state.content.doubt
 
 

@@ -3,13 +3,16 @@
 The command validates all rows, looks up accounts and ids in the ledger to build a plan (bankctl/batch/plan.py), checks
 the file as a whole (bankctl/batch/guard), and then sends the rows. With a new `--batch-id`, every row must pass a dry
 run, and the batch id is recorded before the first row is sent. Sending the same file again resumes it, because every
-row keeps its id. The exit code is that of the worst row.
+row keeps its id. A row without a `tx_id` gets a "computed id", which is derived from all payments of the file. The exit
+code is that of the worst row.
 
 A "reading" is one way to parse a file. Another release or other flags may parse the same file into other payments, with
 other computed ids. To prevent a double payment, the command checks whether the file was sent in another reading.
 
-`run` is the name given with --run or --batch-id, which becomes a part of each computed id. `paid_before` is a message
-about the rows of a new batch that earlier runs have paid, or "" if there are none.
+An "export" is a file of recorded payments that was exported from a bank, and is copied into this one.
+
+Two parameters recur. `run` is the name given with --run or --batch-id, which becomes a part of each computed id.
+`paid_before` is a message about the rows of a new batch that were paid earlier, or "" if there are none.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -92,8 +95,8 @@ def batch(
 ) -> Exit:
     """Run the command. The keyword arguments are its flags, as command_table/payments.py declares them.
 
-    Both modes first parse the file and build a plan. A dry run plans at one fixed log index, and then prints what would
-    happen. A real run plans in `prepare`, and continues in `admit_and_send`.
+    First it parses the file, and builds a plan. With --dry-run it plans at one fixed log index, and then prints what
+    would happen. Otherwise it plans in `prepare`, and continues in `admit_and_send`.
     """
     run = choose_run(context, run, batch_id)
     if label and (fault := labels_fault(label)):
@@ -106,7 +109,7 @@ def batch(
     export_flags = ExportFlags(force_expired, keep_forced, keep_dates, timezone)
 
     def plan_with(ledger: Lookups) -> Plan:
-        """Build the plan from `payments` and `source`, which are assigned below, before this is called."""
+        """Build the plan. This uses `payments` and `source`, so it is called only after `read_payments` below."""
         plan = checked_plan(payments, source, run, ledger, context.id_prefix)
         check_expired(payments, ledger, may_force=force_expired)
         return plan
@@ -117,7 +120,7 @@ def batch(
         return dry.choose_index(context, read)
 
     def lookups() -> Lookups:
-        """The lookups of a dry run need no quorum: any node that has applied its index can answer."""
+        """Return access to the ledger. A dry run needs no quorum: any node that has applied `as_of()` can answer."""
         return Lookups(context, at_least=as_of().index if dry_run else None)
 
     try:
@@ -169,15 +172,16 @@ def admit_and_send(
     if prepared.failure is None:
         paid_before = admit(context, file, source, prepared.plan, options, prepared.last_index)
         if options.confirms:
-            # A colleague may have sent the same file while the prompt was waiting.
+            # Read the last index again, because a colleague may have sent the same file while the prompt was waiting.
             prepared = attrs.evolve(prepared, last_index=context.last_index())
     return send(context, file, prepared, options, paid_before)
 
 
 def add_refunds(error: SentBefore, refunds: Refunds, id_prefix: str) -> None:
-    """Name the refunded rows in a refusal that advises to send only the unpaid ones.
+    """Add to `error` which rows of the file were paid and then refunded.
 
-    The earlier run may or may not have used the id prefix, so computed ids are looked up in both forms.
+    The error says that the file was sent before, and advises to send only the unpaid rows. The earlier run may or may
+    not have used the id prefix, so computed ids are looked up in both forms.
     """
     prefixed = {id_prefix + row_id: row for row_id, row in error.rows.items() if not row.tx_id}
     refunds.add_rows({**error.rows, **prefixed})
@@ -200,10 +204,11 @@ def read_with_notes(printer: Printer, source: Source) -> list[Payment]:
 def checked_plan(payments: Sequence[Payment], source: Source, run: str | None, ledger: Lookups, id_prefix: str) -> Plan:
     """Return the plan, unless the file was sent in another reading, or may be misread. Raises BatchInvalid.
 
-    The other readings that this looks for are those without --ignore, and with another --date-order.
+    An earlier run may have sent the file without --ignore, or with another --date-order. The rows then had other
+    computed ids, so the ledger would not take this run for a retry.
     """
     if readings_with_ignored := parse_with_ignored_columns(source):
-        # Ids are computed from the values as early builds of bankctl 0.2.0 read them.
+        # Ids are still computed from the values as early builds of bankctl 0.2.0 read them.
         refuse_ignored_columns(payments_in_0_2_0(payments), readings_with_ignored, run, EitherPrefix(ledger, id_prefix))
     plan = make_plan(payments, source, run, ledger, id_prefix)
     check_shown_signs(payments, source)
@@ -217,9 +222,9 @@ def checked_plan(payments: Sequence[Payment], source: Source, run: str | None, l
 def refuse_suspicious(unconfirmed: Source, run: str | None, ledger: Lookups, id_prefix: str) -> None:
     """Check the file again without --expect-total, and raise the errors that this flag had suppressed.
 
-    With --expect-total, some checks for a misread file are skipped, because a matching total confirms the reading. This
-    is called if the total does not match. The guard would then only print the computed sum. The user might copy that
-    sum into the flag, and so send a file that is misread.
+    This is called if the total does not match. With --expect-total, some checks for a misread file are skipped, because
+    a matching total would confirm the reading. Without this second check, the user would see only the file's actual
+    sum, might copy that sum into the flag, and would then send a misread file.
     """
     try:
         checked_plan(read_batch(unconfirmed), unconfirmed, run, ledger, id_prefix)
@@ -245,12 +250,12 @@ def admit(context: CommandContext, file: str, source: Source, plan: Plan, option
     on, the user then sees the result of a dry run, and must agree. A batch whose id is already recorded continues even
     if some rows will be refused, because its file can no longer be corrected.
 
-    Return the text of `dry.paid_before` for a new batch, and otherwise "".
+    `index` is the log index at which these checks read the ledger. Return the message `paid_before`.
     """
     verdict = check(context, plan, options, index)
     verdict.warn(context)
     verdict.enforce()
-    new_batch_id = verdict.free_batch_id
+    new_batch_id = verdict.free_batch_id  # the --batch-id, if the ledger has not recorded it yet
     if not (new_batch_id or options.confirms):
         return ""
     dry_result = dry.decide(context, plan, index)
@@ -284,7 +289,7 @@ def apply_export_flags(printer: Printer, file: str, payments: Sequence[Payment],
         "--keep-forced": flags.keep_forced,
         "--keep-dates": flags.keep_dates,
     }
-    if payments and payments[0].is_recorded:
+    if payments and payments[0].is_recorded:  # The file is an export.
         keep_or_warn(printer, payments, flags)
     elif payments and (given := [flag for flag, is_given in copying.items() if is_given]):
         raise usage(f"{given[0]} is for copying an export, and {file} is none", "leave it out")
@@ -373,8 +378,9 @@ def prepare(
 ) -> Prepared:
     """Build the plan and read the last log index, before the first row is sent.
 
-    If the lookups fail, the rows are listed as not sent. But a row that names another currency cannot be formatted
-    without the ledger, so in that case the error is raised.
+    If the ledger cannot be asked, the result has a `failure` and an unchecked plan, which serves only to list the rows
+    as not sent. But a row that names another currency cannot be formatted without the ledger, so in that case the error
+    is raised.
 
     Raises:
       BatchInvalid: the file cannot be sent.
@@ -413,8 +419,9 @@ def advise(
 ) -> None:
     """Tell users who expected money to move what to do. No advice may lead to a second payment of a row.
 
-    A new batch id pays every row without a `tx_id` again. So a new batch id is advised for a whole file only if its
-    payments are new, or if the file was sent without a batch id and all rows were refused.
+    Under a new batch id, every row without a `tx_id` is paid again. So sending the whole file under a new batch id is
+    advised in only two cases. In the first, all rows were paid before, and the user may mean new, identical payments.
+    In the second, the file was sent without a batch id, and all rows were refused.
     """
     some_have_ids = any(row.tx_id for row in payments)
     some_lack_ids = not all(row.tx_id for row in payments)

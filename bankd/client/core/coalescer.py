@@ -5,10 +5,13 @@ wait, and then travel in one request. So the busier the callers are, the larger 
 and a single caller never waits. It is Nagle's algorithm (RFC 896), one layer up. If the cluster or its quorum is far
 away, waiting would cost a long round trip, so more requests may be in progress (core/distance.py).
 
-Callers that get their responses together tend to send their next transfers together, in a *burst*. If the whole burst
-shared one request, the client and the cluster would take turns instead of working in parallel. And one late caller
-would get the second request, and so a log entry, to itself. So a burst is pipelined in two halves. With 100 callers, a
-request may leave as soon as 50 transfers are queued. While it is in flight, the next one waits for more than 25.
+Callers that get their responses together tend to send their next transfers together, in a *burst*. Two rules split a
+burst into two requests of similar size. Take a burst of 100 callers:
+
+- A request may leave as soon as half of the burst, 50 transfers, is queued (`has_half_of_burst`). If all 100 shared one
+  request, the client and the cluster would take turns instead of working in parallel.
+- While a request is in flight, the next one waits for more than a quarter of the burst, 25 transfers (`ready`).
+  Otherwise one late caller would get the second request, and so a log entry, to itself.
 
 Transactions are gathered in the same way, in requests of their own. A *row* is a transfer or a transaction that waits
 here (batches.py).
@@ -61,7 +64,7 @@ class Coalescer:
 
     @property
     def has_half_of_burst(self) -> bool:
-        """Whether `take` may be called now, and should not wait for further callers."""
+        """Whether half of a burst is queued and may be sent, so that `take` should not wait for further callers."""
         return 0 < self.burst_callers <= 2 * len(self.rows) and self.ready
 
     def take(self) -> tuple[Request | None, list[tuple[AnyRow, Refusal]]]:
@@ -84,9 +87,8 @@ class Coalescer:
     def split(self, refused: Request, rows_max: int) -> list[Request]:
         """Return requests of at most `rows_max` rows for the callers that still wait, in order.
 
-        The new requests inherit the refused one's count of tries, less one: a caller on its own might not have been
-        refused, so that try does not count. They also inherit `in_doubt`: if an earlier try may have taken effect, that
-        is true of each row.
+        The new requests inherit the count of tries, without the refused try, because a caller on its own might not have
+        been refused. They also inherit `in_doubt`: if an earlier try may have taken effect, that is true of each row.
         """
         rows = [row for row in cast("Sequence[AnyRow]", refused.pendings) if not row.done]
         parts = [rows[first : first + rows_max] for first in range(0, len(rows), rows_max)]
@@ -95,8 +97,8 @@ class Coalescer:
             request.tries = refused.tries - 1
             request.in_doubt = refused.in_doubt
             if refused.refusal is not None and refused.refusal.retryable:
-                # The request will wait for its retry. With a refusal set, it is rebuilt before it is sent, without the
-                # callers that have timed out meanwhile.
+                # Callers may time out while the new request waits for its retry. Pass the refusal on, because a request
+                # that has one is rebuilt without such callers before it is sent.
                 request.refusal = refused.refusal
         return requests
 
@@ -106,10 +108,11 @@ class Coalescer:
         return Request(call, rows, deadline, rebuild=partial(_without_finished, rows))
 
     def _take_rows(self) -> list[AnyRow]:
-        """Remove and return the next rows that have the kind of the first one, and need the same cluster version.
+        """Remove and return the rows for the next request.
 
-        Versions are not mixed. For example, a cluster that is too old for memos would refuse the whole request because
-        of one row with a memo.
+        Like the first queued row, they are all transfers or all transactions, and need the same cluster version
+        (`since`). If versions were mixed, a cluster that is too old for memos, for example, would refuse the whole
+        request because of one row with a memo.
         """
         rows = self.rows[:GATHERED_ROWS_MAX]
         del self.rows[:GATHERED_ROWS_MAX]
@@ -128,10 +131,11 @@ class Coalescer:
         self._distance.note(round_trip_s, now)
 
     def ended(self) -> None:
-        """Record that a shared request was answered or given up."""
+        """Record that a shared request was answered or given up, and estimate the size of the next burst."""
         assert self._in_flight, "a request ended that was not in progress"
-        # If two requests end together, the callers of the first have not queued their next rows when the second ends.
-        # That count is too low, so the greater of the last two counts is used.
+        # Count one caller for each row in flight or queued. If two requests end together, the second count is too low,
+        # because the callers of the first request have not queued their next rows yet. So use the greater of the last
+        # two counts.
         callers = sum(self._in_flight) + len(self.rows)
         recent_callers = min(max(callers, self._previous_callers), 2 * GATHERED_ROWS_MAX)
         self._previous_callers = callers

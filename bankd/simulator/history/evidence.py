@@ -14,12 +14,11 @@ This is the first step of `witness.py`. `gather` passes over the records once, a
   position 2i. A read of that index has 2i+1, because it sees the whole entry.
 - `unknown`: writes that may have taken effect, at an index that no answer names.
 
-The rows of a batch are decided in their order, so the replay keeps the decisions of one record number in order. But if
-a different batch also sent the id of a row, no answer shows which of the two decided it, and the row may be out of
-order. Its decision then gets a made-up record number of its own, which `record_of` maps back to the real one.
-
 The answer to a retry names the index at which the id was first decided. That happened between the first call that sent
 the id, answered or not, and the first return of an answer that mentions the id.
+
+The operations in a record are `Move` (a batch of transfers, with a *row* for each), `Open` (of an account), `Balance`,
+and `OutcomeOf` (the lookup of an id).
 """
 
 from collections.abc import Container, Iterable, Sequence
@@ -126,17 +125,20 @@ class Evidence:
     unknown: list[UnknownWrite] = attrs.field(factory=list)
     operations: int = 0  # how many operations were examined; each row of a batch counts
     unjudged: int = 0  # how many writes cannot be checked, because their answer names no index
+    # Maps each made-up record number to the real one (see `_free_from_row_order`).
     record_of: dict[int, int] = attrs.field(factory=dict)
-    unindexed: bool = False  # whether an answer names no index
+    unindexed: bool = False  # whether any answer, to a write or a read, names no index
     _records: Sequence[Record] = ()
-    _decided: dict[Key, Decision] = attrs.field(factory=dict)
+    _decided: dict[Key, Decision] = attrs.field(factory=dict)  # by id: the decision in the first record that has one
     _mentions: dict[Key, Mentions] = attrs.field(factory=dict)
     # By id: the fields and the call time of each write whose log index is unknown.
     _attempts: dict[Key, list[tuple[Asked, int]]] = attrs.field(factory=dict)
     # By id: the numbers of further records that sent the id, and so may have decided it.
     _senders: dict[Key, list[int]] = attrs.field(factory=dict)
-    _absent: dict[Key, int] = attrs.field(factory=dict)  # the highest index as of which an id was not there
-    _absences: list[tuple[Key, int, int]] = attrs.field(factory=list)  # id, index of the state, record
+    # The lookups that did not find their id: the id, the log index that was read, and the record number.
+    _absences: list[tuple[Key, int, int]] = attrs.field(factory=list)
+    # By id, for the ids without a known decision: the highest index at which a lookup did not find it.
+    _absent: dict[Key, int] = attrs.field(factory=dict)
     _conflicts: list[IdConflict] = attrs.field(factory=list)
 
     def gather(self, records: Sequence[Record], left_out: Container[int] = ()) -> None:
@@ -199,6 +201,7 @@ class Evidence:
                 self._add_sender(tx_id, number)
 
     def _row(self, number: int, record: Record, operation: Move, result: Moved, row: int) -> None:
+        """Record one row of an answered batch: as an id conflict, an attempt without an index, or a decision."""
         key, asked, status = operation.tx_ids[row], _asked(operation, row), result.statuses[row]
         if status == ROW_MALFORMED:
             return
@@ -212,7 +215,7 @@ class Evidence:
             self.unindexed = True
             self._add_attempt(key, asked, record.call_ns)
             return
-        known = key in self._decided  # an earlier answer mentions it
+        known = key in self._decided  # An earlier record has a decision for this id.
         self._add_decision(key, (*asked, status, result.available.get(row), number, decided))
         if known or row in result.decided:
             self._mention(key, record, number, may_have_decided=True)
@@ -264,7 +267,11 @@ class Evidence:
             )
 
     def _mention(self, key: Key, record: Record, number: int, *, may_have_decided: bool) -> None:
-        """Narrow the time at which an id was decided. A lookup or an id conflict gives only an upper bound."""
+        """Narrow the time at which an id was decided, with a record whose answer mentions the id.
+
+        The id was decided before that answer returned. If this call may have decided it, the time of the call is also
+        a candidate for the lower bound. A lookup or an id conflict decides nothing.
+        """
         mentions = self._mentions.setdefault(key, Mentions())
         if may_have_decided:
             mentions.called_min = min(mentions.called_min, record.call_ns)
@@ -367,6 +374,7 @@ class Evidence:
         """Tell `real_time` between which times an id was decided, or report that no client ever sent it."""
         decision = self._decided[key]
         first = self._records[decision[_RECORD]]
+        # Any call that sent the id with the decided fields may have decided it, even one that got no answer.
         calls = [call_ns for asked, call_ns in self._attempts.get(key, ()) if asked == decision[:_STATUS]]
         if type(first.operation) is not OutcomeOf:
             calls.append(first.call_ns)
@@ -377,7 +385,12 @@ class Evidence:
         self.real_time.add(2 * decision[_INDEX], called, mentions.returned_min, mentions.record)
 
     def _free_from_row_order(self, key: Key, senders: Iterable[int]) -> None:
-        """Free a decision from the row order of its batch, if a different batch also sent its id."""
+        """Free a decision from the row order of its batch, if a different batch also sent its id.
+
+        The rows of a batch are decided in their order, so the replay keeps the decisions of one record number in order.
+        But say that one batch sends [t1, t2], and another sends [t2]. The second batch may have decided t2 before t1,
+        and no answer shows that. So the decision of t2 gets a made-up record number of its own.
+        """
         decision = self._decided[key]
         rows = _ids(self._records[decision[_RECORD]])
         if len(rows) > 1 and any(_ids(self._records[sender]) != rows for sender in senders):

@@ -130,8 +130,10 @@ class SnapshotManager:
     sealed_bytes: int = attrs.field(init=False, default=0)  # the room that sealed snapshots take
     # The time of the last entry in the newest snapshot, or 0 if there is no snapshot.
     newest_time_ns: int = attrs.field(init=False, default=0)
+    # The snapshots that are open for sending, the least recently used first.
     _readers: dict[SnapshotRef, SnapshotReader] = attrs.field(init=False, factory=dict)
     _received_index: LogIndex = attrs.field(init=False, default=LogIndex(0))  # of the last installed snapshot
+    # These two tell `_delete_covered` which snapshots are still being sent.
     _read_since_seal: set[SnapshotRef] = attrs.field(init=False, factory=set)
     _open_until_s: dict[SnapshotRef, float] = attrs.field(init=False, factory=dict)
     _ignored_content_id: bytes = attrs.field(init=False, default=b"")  # of a snapshot that cannot be restored here
@@ -206,6 +208,7 @@ class SnapshotManager:
         return keeping_pace(self._take(due), lambda: due.state.later_rows // ROWS_PER_SLICE)
 
     def _take(self, due: SnapshotDue) -> Work[None]:
+        """Write the oldest rows to history files, and then the snapshot with the remaining rows."""
         spilled = None
         try:
             if due.version >= HISTORY_SINCE:
@@ -214,12 +217,13 @@ class SnapshotManager:
                 )
         except (DiskFull, SnapshotDamaged, HistoryUnreadable) as error:
             # An unreadable history file needs no repair here: it was just written, and no snapshot lists it. The next
-            # snapshot writes it again.
+            # attempt at a snapshot writes the file again.
             self._give_up(due, error)
             return
         yield from self._write(due, spilled)
 
     def _write(self, due: SnapshotDue, spilled: Spilled | None) -> Work[None]:
+        """Write and seal the snapshot, and prune the log. `spilled` describes its history files, if it has any."""
         header = SnapshotHeader(
             cluster_id=self._cluster_id,
             index=due.index,
@@ -261,6 +265,7 @@ class SnapshotManager:
     # Sending
 
     def _send(self, wanted: ChunkWanted) -> Work[None]:
+        """Read a chunk for a follower, and post it to the replica. If it cannot be read, post None as its data."""
         try:
             data = yield from self._read_part(wanted.snapshot, self._sent_bytes, wanted.offset)
         except (SnapshotDamaged, SnapshotGone):
@@ -321,7 +326,7 @@ class SnapshotManager:
         """
         try:
             reader = yield from self._reader(snapshot)
-            number = reader.history_at(offset)
+            number = reader.history_at(offset)  # of the history file at this offset; None in the snapshot's own file
             if number is not None:
                 return (yield from self._read_history_part(snapshot, reader.header.files, number, size, offset))
             return (yield from io_step(lambda: reader.pread(size, offset)))
@@ -398,7 +403,11 @@ class SnapshotManager:
     # Receiving
 
     def _receive(self, chunk: ChunkReceived) -> Work[None]:
-        """Write a chunk of the leader's snapshot, and install the snapshot after the last chunk."""
+        """Write a chunk of the leader's snapshot, and install the snapshot after the last chunk.
+
+        If the disk is full or the data is unusable, the received part is dropped, and the transfer begins again. If the
+        same bytes would fail again, the snapshot is ignored from then on.
+        """
         snapshot = chunk.snapshot
         if snapshot.index <= self._received_index or snapshot.content_id == self._ignored_content_id:
             return  # The chunk was queued while its snapshot was being installed, or that snapshot is unusable here.

@@ -127,11 +127,12 @@ def reconcile(
     def bookings() -> list[Booking]:
         """Return the period's bookings, by comparing them with an empty file.
 
-        This is a second read at the same log index. It is needed only if the sign of the fees is in doubt.
+        This is a second read at the same log index. `Evidence` asks for it only if the sign of the fees is in doubt.
         """
         return [booking for item in compare((), "same").items for booking in item.bookings]
 
-    evidence = Evidence(bookings, LEDGER_SIGNS[signs], minus)  # for deciding what a minus means in a column
+    # A minus in a column may mark an ordinary figure or a correction. The reader decides that from this evidence.
+    evidence = Evidence(bookings, LEDGER_SIGNS[signs], minus)
     codes = [one.code for one in lookups.currencies()]
     reader = FileReader(currency, skip_other_currencies, fees, booked=(), evidence=evidence, codes=codes)
 
@@ -183,7 +184,11 @@ def fees_of_flags(headings: Sequence[str], reference: str | None, flags: FileFla
 
 
 def open_file(context: CommandContext, file: str, flags: FileFlags, fees: Fees) -> Source:
-    """Load the file. With --column net=amount, the file's own column `amount` is renamed and ignored."""
+    """Load the file, with the user's --column and --ignore.
+
+    Say that the file has the columns `net` and `amount`, and the user gives --column net=amount. Two columns would then
+    be called `amount`. So the file's own `amount` is renamed to `amount_`, and ignored.
+    """
     stated = Naming(flags["ignore"], flags["column"])
     replaced = {name: f"{name}_" for name in stated.renamed.values() if name in COLUMNS}
     columns = {**replaced, **stated.renamed}
@@ -201,7 +206,8 @@ def read_rows(
         rows = reader.read(source)
     except BatchInvalid as error:
         raise refuse_file(context, file, error, layout) from None
-    as_stated = attrs.evolve(source, naming=stated)  # Warn only of the user's flags, not of those from `open_file`.
+    # Warn only about the --column and --ignore values that the user gave, and not about those that `open_file` added.
+    as_stated = attrs.evolve(source, naming=stated)
     for warning in (*as_stated.ignored_options(layout), *reader.warnings):
         context.printer.warn(warning)
     unread = sorted(set(source.keys(layout)) - {*layout.columns, *source.naming.ignored, ""})
@@ -273,7 +279,7 @@ def listing_of(result: Reconciliation, currency: Currency, *, only_open: bool) -
 def row_of(item: ReconciledItem, status: Status) -> Row:
     """Return the output row of a reconciled reference.
 
-    `line`, `tx_id` and `day` are those of the first row on each side.
+    `line` is that of the item's first row in the file. `tx_id` and `day` are those of its first booking.
     """
     row: Row = {"status": status, "reference": item.reference or None, "difference": item.difference}
     row = {**row, "file_rows": len(item.rows), "ledger_rows": len(item.bookings)}

@@ -100,7 +100,8 @@ class Plan:
 class PartEnd:
     """Where a part of a page has ended."""
 
-    next_row: int | None  # where to resume, as in `Position.row`; None: no other row of the part's range matches
+    # The row at which to resume, plus 1 if the newest row comes first. None: no other row of the part's range matches.
+    next_row: int | None
     scanned: int = 0  # the rows that count against the scan's limit, in this part and the earlier ones
     ends_page: bool = False  # The page is full, or the scan has reached its limit.
 
@@ -108,7 +109,12 @@ class PartEnd:
 class Part:
     """Collects a part of a page from a range of rows, which is in the order of the page.
 
-    The caller offers the rows of `window` that may match. It must stop at `ends_page`, and may stop before.
+    The caller goes through `window`. It calls `offer` for each selected row, and `pass_over` to skip other rows. It
+    must stop when `ends_page` is set, and may stop before. Then it calls `end`.
+
+    A scan has one of two limits. With an index, the number of offered rows is limited. Without an index every row
+    counts, so `window` is cut short instead. Both limits apply to the whole page: `query.scanned` and `query.found` say
+    how many rows the earlier parts have examined and returned.
     """
 
     def __init__(self, plan: Plan, rows: range) -> None:
@@ -116,7 +122,7 @@ class Part:
         self.window = rows  # the rows that this part may examine
         self.ends_page = False
         self._plan, self._rows = plan, rows
-        self._next = rows.start  # the first row that is not dealt with
+        self._next = rows.start  # the first row that was neither offered nor passed over
         self._room = page_limit(query.limit) - query.found  # how many more rows fit on the page
         self._offers = 0
         self._offers_max: int | None = None  # the limit on `offer` calls; None: no limit
@@ -126,9 +132,10 @@ class Part:
             self.window = rows[: max(BANK_ROWS_MAX - query.scanned, 0)]
 
     def offer(self, row: int, *, matches: bool) -> bool:
-        """Note a selected row, and return whether it is on the page.
+        """Note a selected row, and return whether it is on the page. `matches` says that it meets all conditions.
 
-        A full page ends only at the next row that matches. So the last page has no token, even if it is full.
+        The page ends before this row if the scan has reached its limit, or if the row matches and the page is full. So
+        a full page stays open until another match is found. If there is none, it gets no token for a next page.
         """
         if self._offers == self._offers_max or (matches and not self._room):
             self._next, self.ends_page = row, True
@@ -148,10 +155,11 @@ class Part:
         query = self._plan.query
         passed = abs(self._next - self._rows.start)
         scanned = query.scanned + (self._offers if self._plan.uses_index else passed)
-        if passed == len(self._rows):
+        if passed == len(self._rows):  # The whole range is done.
             return PartEnd(None, scanned)
         # With the newest row first, a position is exclusive: the next page begins with the row before it.
         next_row = self._next + 1 if query.newest_first else self._next
+        # If the window is done but the range is not, a scan without an index has reached its limit.
         return PartEnd(next_row, scanned, ends_page=self.ends_page or passed == len(self.window))
 
 

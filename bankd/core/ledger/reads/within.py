@@ -83,16 +83,18 @@ def sees_row(within: Within, record: TransferRecord) -> bool:
     could reveal that another tenant's source is empty, or that another tenant's target is at its ceiling.
     """
     has_source, has_target = record.source.startswith(within), record.target.startswith(within)
+    # The tenant owns every account that can limit the amount: the source, and with `to_ceiling` the target.
     if has_source and (has_target or "to_ceiling" not in record.optional):
         return True
-    is_empty = (
+    is_lowered_to_zero = (
         not LOWERING_FLAGS.isdisjoint(record.optional)
         and record.reason is Reason.OK
         and not effective_amount(record.amount, record.optional)
     )
-    if not is_empty:
+    if not is_lowered_to_zero:
         return has_source or has_target
-    # With `to_ceiling` alone, the amount is 0 because the target is full, which the target's owner may know.
+    # One case reveals nothing. If `to_ceiling` is the only lowering flag, the amount is 0 because the target is full,
+    # and the owner of the target may know that.
     return has_target and record.optional.keys().isdisjoint(("up_to", "continues"))
 
 
@@ -113,9 +115,12 @@ def sees_limit(within: Within, use: LimitUse | None, source: str, target: str) -
 def row_as_seen(within: Within, record: TransferRecord, own_legs: Container[TxId] = ()) -> TransferRecord:
     """Return a visible row without the fields that reveal the figures of other accounts.
 
-    A leg of a chain also reveals how much the earlier sources had, or how much the earlier targets could take. So it is
-    made to look like a plain transfer or hold, unless it is in `own_legs`: the legs whose amounts depend only on the
-    tenant's own accounts. `_own_legs` computes that set from all rows of the transaction, if they are at hand.
+    First, the figures of a refusal are removed if they describe another tenant's account. Then, if such an account may
+    have limited the amount of the leg, the leg is made to look like a plain transfer or hold.
+
+    In a chain, the accounts of the earlier legs limit the amount too, and one row does not show whose they are. So a
+    caller that has all rows of the transaction passes `own_legs`: the ids of the legs whose amounts depend only on the
+    tenant's accounts (`_own_legs`). Any other leg of a chain is made to look plain.
     """
     source, target = record.source, record.target
     if record.available is None and not record.optional:
@@ -124,6 +129,7 @@ def row_as_seen(within: Within, record: TransferRecord, own_legs: Container[TxId
     if not sees_limit(within, exceeded_limit(values), source, target):
         values.pop("exceeded", None)
     available = record.available if sees_available(within, record.reason, source, target) else None
+    # Only a row in a transaction of several legs has the column `leg`.
     depends_on_chain = "continues" in values or ("to_ceiling" in values and "leg" in values)
     if depends_on_chain:
         is_own = record.tx_id in own_legs
@@ -132,7 +138,8 @@ def row_as_seen(within: Within, record: TransferRecord, own_legs: Container[TxId
     if not is_own and ("at_most" in values or not LOWERING_FLAGS.isdisjoint(values)):
         for name in _REVEALING_COLUMNS:
             values.pop(name, None)
-        # A plain hold stores its requested amount in `asked`. Show it as if it had requested what it got.
+        # A plain hold stores its requested amount in `asked`. So show this one as if it had requested what it got,
+        # which is `held`. A refused hold has no `held`, and keeps its `asked`.
         if record.kind is LegKind.HOLD:
             shown_amount = values.get("held", record.optional["asked"])
             if shown_amount:
@@ -214,7 +221,8 @@ def hide_records(within: Within, excerpt: Excerpt, commands: Iterable[Write]) ->
     """Remove other tenants' rows, requests and holds from `excerpt`, the copy of the ledger that a dry run works on.
 
     If the commands reuse the id of a hidden row or request, a placeholder remains, which reveals only that the id is
-    taken. A long dry run takes several requests: call this before adding the state that the earlier ones have left.
+    taken. A long dry run takes several calls to the node, each with an excerpt of its own. Redact the excerpt before
+    adding the state that the earlier calls have left.
     """
     rows = excerpt.rows
     used = _used_ids(commands)
@@ -225,9 +233,10 @@ def hide_records(within: Within, excerpt: Excerpt, commands: Iterable[Write]) ->
         id_: RecordedRow(row_as_seen(within, row.record, own_legs), row.returned, row.reversals)
         for id_, row in seen.items()
     }
-    # A request to open an account is (account, initial balance, answer, log index). A hold is (source, target, hold).
-    taken = ("", 0, RequestAnswer.EXISTED, 0)
+    # A request to open an account is (account, initial balance, answer, log index).
+    taken = ("", 0, RequestAnswer.EXISTED, 0)  # the placeholder for a request of another tenant
     excerpt.requests = {id_: one if one[0].startswith(within) else taken for id_, one in excerpt.requests.items()}
+    # An item of `holds` is (source, target, hold), or None.
     excerpt.holds = {id_: one for id_, one in excerpt.holds.items() if one and sees(within, one[0], one[1])}
     # The bank's count of open holds would reveal the activity of others, so only the caller's own count remains.
     excerpt.totals = attrs.evolve(excerpt.totals, open_holds=max(excerpt.totals.of_callers.values(), default=0))

@@ -100,9 +100,11 @@ class _Bundle:
         if method == Method.GET_BALANCE and not self._may_share_read(node):
             return False
         replies = _SharedReplies(node, self)
-        # `Session` takes a function that returns the caller's rights, or None if calls are not checked. For a write,
-        # the function returns the rights that all calls of the bundle arrived with. A read uses the first session's own
-        # lookup, because the node checks the rights again before it answers, in case they were revoked meanwhile.
+        # `Session.rights` is a function that returns the caller's rights. The bundle's session gets one of these:
+        # - None, if this node does not check calls.
+        # - For a read, the function of the first session, which looks up the current rights. The node calls it again
+        #   before it answers, in case they were revoked meanwhile.
+        # - For a write, a function that returns the rights with which all calls of the bundle arrived.
         get_rights = first.rights if first.rights is None or method not in WRITES else lambda: self.rights
         joined_method, body = join_parts(method, self.parts)
         call_id = 0  # unused, because each call is answered under its own id
@@ -118,8 +120,13 @@ class _Bundle:
         return True
 
     def _may_share_read(self, node: Node) -> bool:
+        """Whether these GetBalance calls may share one read.
+
+        That read names none of their accounts: it only confirms that the ledger is fresh, and `_read_balances` then
+        looks them up. So it cannot serve a caller that may read only some accounts, whose calls must be checked singly.
+        """
         if self.rights is not None and self.rights.read_prefixes:
-            return False  # The session would not see which accounts the bundle asks for.
+            return False
         return node.bundled_balances + len(self.calls) <= BALANCES_WAITING_MAX
 
 

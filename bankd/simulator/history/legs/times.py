@@ -1,8 +1,11 @@
 """Derive the timestamps of log entries from the answers in a history.
 
-Log time decides hold expiries, velocity periods, period closings and `spend_until`. It is not the clock of `call_ns`.
+A history has a `Record` for each call of a client, and involves two clocks. The *history's clock* says when a call was
+sent (`call_ns`) and when it returned (`return_ns`). *Log time* is the timestamp that a leader gives to a log entry. It
+decides hold expiries, velocity periods, period closings and `spend_until`.
+
 The answer to a write has the timestamp of its entry. The answer to a read has no timestamp, and no client sees the
-empty entries of an idle leader. Their times are only known to lie between two known timestamps.
+empty entries of an idle leader. So the time of some entries is only known to lie between two known timestamps.
 
 Codes such as K40 are rules in docs/reference/rules.md.
 """
@@ -48,8 +51,8 @@ class Times:
     # By id: a lower bound for the time of its decision. That is the highest timestamp in the answers that had returned
     # before the id was first sent.
     earliest: dict[str, int] = attrs.field(factory=dict)
-    # The ledger has two limits that the checkers' model of the bank lacks: one entry ends at most EXPIRIES_MAX due
-    # holds (K40), and only so many holds may be open (K42). From this time on, either may have affected the answers.
+    # The log time from which the ledger may have hit a limit that the checkers' model of the bank lacks. There are two:
+    # one entry ends at most EXPIRIES_MAX due holds (K40), and only so many holds may be open (K42).
     overload_ns: int = NEVER
     findings: list[Finding] = attrs.field(factory=list)
     _first_calls: dict[str, int] = attrs.field(factory=dict)  # by id: the `call_ns` of the first call that sent it
@@ -68,7 +71,7 @@ class Times:
         return times
 
     def of_transaction(self, transaction: Transact) -> int | None:
-        """Return when a transaction was decided, or None if no answer gives the time of one of its ids."""
+        """Return when a transaction was decided, or None if the time is known for none of its ids."""
         return next((self.decided[id_] for id_ in ids_of(transaction) if id_ in self.decided), None)
 
     def at_index(self, index: int) -> tuple[int, int]:
@@ -100,6 +103,7 @@ class Times:
                 self.findings.append(Finding("K15", text, record_numbers))
 
     def _gather_ids(self, records: Sequence[Record]) -> None:
+        """Fill `decided` and `_first_calls` from the records, and then derive `earliest`."""
         for record in records:
             for id_, index in _decisions(record):
                 if index is not None and index in record.times:
@@ -109,6 +113,7 @@ class Times:
                     self._first_calls[transaction.tx_id] = min(
                         self._first_calls.get(transaction.tx_id, NEVER), record.call_ns
                     )
+        # For each answer with timestamps: when it returned, and its highest timestamp.
         answers = sorted((record.return_ns or 0, max(record.times.values())) for record in records if record.times)
         # `latest[n]` is the highest timestamp in the first n answers. An id that is sent after them cannot get an
         # earlier timestamp.
@@ -120,12 +125,13 @@ class Times:
     def _overload_from(self, records: Sequence[Record]) -> int:
         """Return `overload_ns`.
 
-        It is 0 if the bank may have reached its limit of open holds. Otherwise the known timestamps divide the time
-        into intervals. The result is the start of the first interval in which more than EXPIRIES_MAX holds can become
-        due, or NEVER. A hold whose expiry is unknown counts in every interval, and an extended one at each expiry.
+        First collect the holds that may have been placed, including those of calls without an answer. If the bank may
+        have reached its limit of open holds, the result is 0. Otherwise it is the start of the first interval between
+        two known timestamps in which more than EXPIRIES_MAX holds can become due, or NEVER if there is none.
         """
-        holds = set[tuple[str, int | None]]()  # the id and the expiry of each, or None for an unknown expiry
-        ended = set[str]()
+        # Pairs of a hold's id and its expiry, which is None if unknown. An extended hold has a pair for each expiry.
+        holds = set[tuple[str, int | None]]()
+        ended = set[str]()  # the holds that a capture or a release has certainly ended
         is_full = False
         for record in records:
             if not isinstance(record.operation, Transact):
@@ -135,7 +141,8 @@ class Times:
             is_full |= reason is Reason.TOO_MANY_HOLDS
             for id_, leg in legs_by_id(record.operation):
                 sets_expiry = leg.kind is LegKind.HOLD or leg.expires_in_ms is not None
-                if sets_expiry and (record.result is None or reason is Reason.OK):
+                may_have_succeeded = record.result is None or reason is Reason.OK
+                if sets_expiry and may_have_succeeded:
                     holds.add((leg.hold or id_, None if placed_ns is None else expiry(leg, placed_ns)))
                 elif reason is Reason.OK and leg.ends_hold and not leg.beyond_hold:
                     ended.add(leg.hold)
@@ -146,7 +153,7 @@ class Times:
         expiries = [due for id_, due in holds if id_ not in ended and due != NEVER]
         intervals = [max(bisect_left(interval_starts, due) - 1, 0) for due in expiries if due is not None]
         due_in_interval = Counter([interval_starts[interval] for interval in intervals])
-        due_max = EXPIRIES_MAX - expiries.count(None)
+        due_max = EXPIRIES_MAX - expiries.count(None)  # A hold whose expiry is unknown counts in every interval.
         return next((start_ns + 1 for start_ns in interval_starts if due_in_interval[start_ns] > due_max), NEVER)
 
 

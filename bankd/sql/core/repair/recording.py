@@ -7,8 +7,13 @@ raises a `Question` for the operator. repair/__init__.py has the other steps, su
 bank has lost.
 
 The bank has *decided* an id once it has paid or refused it. A *tombstone* is a refused transaction that only uses up
-the id of an entry that ended unpaid. A *mark* keeps other processes from sending an entry meanwhile (marks.py). The
-mark ADDED says that a handler has added the entry during the repair.
+the id of an entry that ended unpaid. A payment is *overtaken* if the handler of a later payment has already run.
+
+A *mark* keeps other processes from sending an entry during the repair (marks.py). It is DECIDED if the bank has decided
+a pending entry, LOST if the database had lost the entry, and ADDED if a handler has added it during the repair.
+
+The application registers `on_done(name)` as the handler for a successful payment, and `on_lost(name)` to rebuild that
+handler's data if the entry is gone. In the bank, the payment's label `bankd.then` has the name.
 
 The step for an id depends on its row in `bankd_outbox`, and on what the bank has under the id:
 
@@ -54,16 +59,17 @@ class Recorder(Generic[S]):
         self._queue = BankOrder(run, sender.bank)
         self._decided_ids: set[str] = set()  # all ids that were ever queued in `_queue`
         self._last_pending = 0  # the highest row id that `_look_up_pending` has read
-        # The names that have an `on_done` handler.
+        # The handler names for which the application has registered `on_done`.
         self._on_done_names = [name for name, present in sender.handlers.by_name.items() if State.DONE in present]
-        self._handled: set[str] = set()  # the ids whose handlers this run has called, or would call
+        self._handled: set[str] = set()  # the ids whose handlers this run has called, or in a dry run would call
         self._last_handled: Transaction | None = None  # the latest payment so far that has an `on_done` handler
 
     async def find(self) -> None:
         """Queue and mark the transactions that the bank has decided, and whose outcome the database lacks.
 
-        First come the pending entries. Those that the bank has not decided lose their mark again. Then come the ids in
-        conflict, and the payments that only the bank has. These get the mark LOST.
+        First, all pending entries get the mark DECIDED, and are looked up in the bank. Those that the bank has not
+        decided lose the mark again. Then the ids in conflict, and the payments that only the bank has, get the mark
+        LOST, and are looked up too.
         """
         run = self._run
         prefixes = self._run.prefixes or ("",)
@@ -101,7 +107,12 @@ class Recorder(Generic[S]):
         return True
 
     async def _ask_about_overtaken(self) -> None:
-        """Ask about the overtaken payments that follow, too, so that the operator need not run a repair for each."""
+        """After one overtaken payment, also ask about those that follow, so that one repair shows all of them.
+
+        This records nothing. It goes on through the queue while the payments lack an entry. One without a handler is
+        noted as waiting. So is the payment at which it stops: the first that has an entry, whose handler could run, or
+        that raises another question.
+        """
         while (decided := await self._queue.pop()) is not None:
             tx_id, payment = decided
             try:
@@ -120,6 +131,7 @@ class Recorder(Generic[S]):
             self._run.note("wait", decided[0])
 
     def note_waiting(self) -> None:
+        """Note in the repair's result that the transactions which are still queued must wait."""
         for tx_id in self._queue.ids():
             self._run.note("wait", tx_id)
 
@@ -140,27 +152,30 @@ class Recorder(Generic[S]):
             self._last_pending = batch[-1].id
 
     async def _record(self, tx_id: str, decided: Transaction) -> None:
-        """Take the step of the table above. Start again if another repair has changed the row. Raises Question."""
+        """Take the step for one id, and start again if its row has changed meanwhile. Raises Question."""
         while True:
             entry = await self._entries.find(tx_id)
             try:
                 if await self._step(tx_id, entry, decided):
                     return
             except Question:
+                # If another repair has changed the row, the question may be out of date.
                 if await self._entries.find(tx_id) == entry:
                     raise
             except BankError as error:
                 if "handler" not in error.metadata:  # Only the failure of a handler becomes a question.
                     raise
-                # The error's own advice is for a sender, and can contradict the question's.
+                # Log only the handler's exception. The `BankError` around it has advice for a sender, which can
+                # contradict the advice in the question.
                 log.error("the handler %r of %s has failed", error.metadata["handler"], tx_id, exc_info=error.__cause__)
                 raise _handler_failed(tx_id, entry, decided, error) from error
 
     async def _step(self, tx_id: str, entry: Entry | None, decided: Transaction) -> bool:
-        """Try the step of the table above once. Return False if the row has changed since it was read."""
+        """Try the step from the module's table once. Return False if the row has changed, and must be read again."""
+        # Whether the bank has a payment of this outbox under the id.
         is_own = decided.ok and decided.tx_id == tx_id and decided.labels.get(OUTBOX_LABEL) == self._sender.name
         if entry is None or entry.state == State.UNKNOWN:
-            return await self._adopt(entry, decided) if is_own else True
+            return await self._adopt(entry, decided) if is_own else True  # Anything else is not this outbox's concern.
         if entry.state == State.PENDING:
             self._require_handlers(entry)
             if refusal := tombstones.error_in(decided):
@@ -168,9 +183,11 @@ class Recorder(Generic[S]):
             async with self._entries.transaction() as session:
                 mark = await marks.read(self._entries.database, session, tx_id)
             if (matching := await self._as_decided(entry, decided)) is not None:
+                # With the mark LOST, the application has added the entry again after the restore.
                 if mark == Mark.LOST and decided.ok:
                     await self._check_not_overtaken(decided, entry.handler, repr(json.loads(entry.data)), entry)
                 return await self._finish(entry, decided.error or decided, matching)
+            # From here on, the entry has other legs than the bank.
             if not is_own:
                 conflict = id_conflict(f"the bank has another transaction with the id {tx_id}", tx_id)
                 return await self._finish(entry, conflict)
@@ -180,7 +197,8 @@ class Recorder(Generic[S]):
             call = _adopt_call(tx_id, decided.labels.get(THEN_LABEL, ""), "...")
             answer = f"call {call} for the order that the bank has; if the entry is another order, give that a new id"
             raise Question(tx_id, "the bank has paid this id, but not as its entry says", answer)
-        if entry.handler:  # Another repair has recorded this id, and the handler may have added entries.
+        # The entry has ended. If another repair has just recorded it, its handler may have added entries.
+        if entry.handler:
             self._note_handled(entry.handler if decided.ok else "", decided)
             await self._look_up_pending()
         return True
@@ -201,7 +219,10 @@ class Recorder(Generic[S]):
         return same
 
     async def _finish(self, stored: Entry, outcome: Outcome, new_content: Entry | None = None) -> bool:
-        """Record an outcome in the row `stored`, with `new_content` if given. Return False if the row has changed."""
+        """Record an outcome in the row `stored`, and run its handler. Return False if the row has changed.
+
+        `new_content` is the same entry with the legs that the bank has decided. If given, it is stored in the row.
+        """
         entry = stored if new_content is None else new_content
         if not self._run.is_dry:
             recorded = await self._sender.record(entry, outcome, None, replaces=stored, is_awaited=False)
@@ -216,6 +237,7 @@ class Recorder(Generic[S]):
         return True
 
     async def _adopt(self, entry: Entry | None, payment: Transaction) -> bool:
+        """Rebuild the entry of a payment, and run its handler. Return False if the row must be read again."""
         tx_id = payment.tx_id
         # A dry run calls no handler, so it must guess: an id such as "order:fee" is added by the handler of "order".
         if self._run.is_dry and (parent := tx_id.rpartition(":")[0]) in self._handled:
@@ -242,8 +264,8 @@ class Recorder(Generic[S]):
     async def _check_not_overtaken(self, payment: Transaction, handler: str, data: str, entry: Entry | None) -> None:
         """Raise _Overtaken if the handler of a later payment has already run.
 
-        An entry's keys say which items it concerns, and the restore has lost the keys of this payment. So both payments
-        may concern the same item, and the older handler could overwrite what the newer one has delivered.
+        The two payments may concern the same item, and the older handler could then overwrite what the newer one has
+        delivered. An entry's keys would name its items, but the restore has lost the keys of this payment.
 
         `data` is the handler's data as Python source, for the call that the question suggests.
         """
@@ -266,7 +288,11 @@ class Recorder(Generic[S]):
         return f"with the handler {handler!r}{', which sees its later refund' if is_refunded else ''}"
 
     async def _handler_of(self, entry: Entry | None, payment: Transaction) -> str:
-        """Return the name of a lost payment's `on_done` handler, or "" if it had none. Raises Question."""
+        """Return the name of a lost payment's `on_done` handler, or "" if it had none. Raises Question.
+
+        The name is normally in the label `bankd.then`. Without the label, the application's `on_lost(None)` is asked.
+        If that is not registered either, the operator gets a question, unless the payment clearly had no handler.
+        """
         name = payment.labels.get(THEN_LABEL)
         if name is None and self._on_done_names:
             entry_has_handler = entry is not None and entry.handler in self._on_done_names
@@ -280,8 +306,9 @@ class Recorder(Generic[S]):
     async def _had_no_handler(self, payment: Transaction) -> bool:
         """Whether the lack of the label `bankd.then` shows that a payment had no `on_done` handler.
 
-        The label is also missing if it did not fit, or if release 0.8.0 or an older one added the entry. So the name of
-        every handler must fit, and the last earlier payment with a handler must have the label.
+        The label can be missing for two other reasons, and both must be ruled out. It may not have fit beside the
+        payment's other labels, so check that the name of every handler would fit. Or release 0.8.0 or an older one,
+        which set no such label, added the entry. So check that the last earlier payment with a handler has the label.
         """
         if not all(labels_fit(pack_labels({**payment.labels, THEN_LABEL: name})) for name in self._on_done_names):
             return False
@@ -324,8 +351,8 @@ def _adopt_call(tx_id: str, handler: str, data: str) -> str:
 def _give_up_advice(tx_id: str, entry: Entry | None) -> str:
     """Advise how to give up an order without running its handler.
 
-    A pending entry needs `dismiss`, because `adopt` would run its handler. The refund must have no handler either: that
-    would run before the handlers of the waiting orders, and each of those would then count as overtaken.
+    A pending entry needs `dismiss`, because `adopt` would run its handler. The refund must have no handler either. A
+    refund's handler would run before those of the waiting orders, and all these orders would then count as overtaken.
     """
     is_pending = entry is not None and entry.state == State.PENDING
     call = f"{'dismiss' if is_pending else 'adopt'}({tx_id!r})"

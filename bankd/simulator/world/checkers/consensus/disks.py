@@ -1,9 +1,10 @@
 """Check that after a crash the disk has every durable write, and a prefix of the writes in progress (D1).
 
 The term on a disk never decreases. A restarting node may find one of a few states: the durable one, the durable one
-with the first write in progress, with the first two, and so on. Entries that two snapshots cover may be deleted. If the
-log does not reach the snapshot that the node starts from, the node begins a new log after the snapshot. That happens
-after a crash between installing a snapshot and writing the log.
+with the first write in progress, with the first two, and so on. The start of the log may be missing up to the node's
+`covered_index`, because both of its newest snapshots include those entries. If the log does not reach the snapshot that
+the node starts from, the node begins a new log after the snapshot. That happens after a crash between installing a
+snapshot and writing the log.
 
 If an injected fault replaces a data directory, the checker accepts its content, and other checkers test the
 consequences. A flipped bit is different: the node must detect the damage, and continue without the damaged file. If the
@@ -12,6 +13,8 @@ again. The node must still have its durable term and vote. `refills` checks what
 
 D2: a process that has ended does nothing more, and never reports a write that its disk had not confirmed. The simulator
 itself ends a process whose disk fails. So only tests of real processes can check that a node exits in that case.
+
+See docs/reference/guarantees.md for codes such as D1 and S2.
 """
 
 from collections.abc import Iterator
@@ -42,7 +45,7 @@ class Disks:
     # Writes
 
     def written(self, node: NodeRecord, persist: Persist) -> None:
-        """A node asked for a write."""
+        """Record a write that a node has begun. Check that it lowers no term, and changes no vote within a term."""
         state, before = persist.hard_state, node.state
         if state is not None:
             if state.term < before.term:
@@ -78,11 +81,11 @@ class Disks:
     def process_started(self, node: NodeRecord, found: StartupState, before: DiskContent) -> None:
         """Check the state that a process started with, and record it as durable.
 
-        `before` is what was durable until then.
+        `found` is what the process has read from its disk. `before` is what was durable until then.
         """
         recovered = found.recovered
         had_nothing_to_lose = node.durable_state.term == 0
-        is_whole = had_nothing_to_lose or _is_prefix(node, found)
+        is_whole = had_nothing_to_lose or _is_prefix(node, found)  # No durable write is missing.
         has_new_log = found.refilling and _is_new_log(node, found)
         # A node may lack durable writes only if it knows that and refills, or if a fault replaced its directory.
         may_have_lost_writes = has_new_log or self._cluster.is_replaced(node)
@@ -127,7 +130,10 @@ def _candidates(node: NodeRecord, restored: SnapshotRef | None) -> Iterator[tupl
 
 
 def _is_new_log(node: NodeRecord, found: StartupState) -> bool:
-    """Whether the log is empty after the restored snapshot, with a term and a vote that were written."""
+    """Whether the node has begun an empty log after its restored snapshot, if any, and has kept its term and vote.
+
+    The term and vote must be the durable ones, or those of a write in progress. The snapshot may raise the term.
+    """
     recovered = found.recovered
     base = SnapshotRef(LogIndex(0), Term(0), 0, b"") if found.restored is None else found.restored
     written = [node.durable_state, *(write.hard_state for write in node.writes if write.hard_state is not None)]
@@ -136,12 +142,13 @@ def _is_new_log(node: NodeRecord, found: StartupState) -> bool:
 
 
 def _what_is_wrong(node: NodeRecord, recovered: Recovered) -> str:
+    """Describe the first difference between the recovered state and the durable one, for a violation of D1."""
     if _rank(recovered.hard_state) < _rank(node.durable_state):
         return f"forgot {node.durable_state}, which was durable, and has {recovered.hard_state}"
     base, covered = recovered.base_index, max(node.durable.base_index, node.covered_index)
     if base > covered and base not in [snapshot.index for snapshot in node.snapshots]:
         return f"has a log that begins after {base}, and two snapshots cover {covered} entries of it"
-    # A write in progress may have replaced what was durable from its first index on.
+    # A write in progress may have replaced the durable entries from its first index on. Compare only the earlier ones.
     untouched_ends = [LogIndex(write.entries[0].index - 1) for write in node.writes if write.entries]
     for entry in node.durable.between(base, min(untouched_ends, default=node.durable.last_index)):
         if entry.index > recovered.last_index:
