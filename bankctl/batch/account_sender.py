@@ -42,9 +42,9 @@ class Opening:
     """A row, and its outcome so far. `update` is the outcome of its second write, if it needs one."""
 
     row: NewAccount
-    may_update: bool = True  # the account has had no update, or does not exist
+    may_update: bool = True  # false if the account exists and has had an update, which the import must not overwrite
     outcome: Outcome = _NOT_SENT
-    update: Outcome | None = None
+    update: Outcome | None = None  # None while no update is due, and `_NOT_SENT` while one is due but not sent
 
     def opened(self, outcome: Outcome) -> None:
         """Store the outcome of `CreateAccount`. After a success, mark the update as pending if the row needs one."""
@@ -94,10 +94,11 @@ def _store_outcomes(openings: Sequence[Opening], results: Sequence[object]) -> N
 
 
 def _create(context: CommandContext, openings: Sequence[Opening], rows: Sequence[NewAccount]) -> bool:
-    """Send `CreateAccount` for each row, and store its outcome in the corresponding opening.
+    """Send `CreateAccount` for each of `rows`, and store its outcome in the opening at the same position.
 
-    Return whether all were answered. After a failure no further rows are sent, because each would wait for another
-    timeout.
+    `rows` are the openings' own rows, or these rows under their old names. Return whether sending may go on. An error
+    that concerns only one row does not stop it. After any other error, such as a timeout, no further rows are sent,
+    because each would wait for another timeout.
     """
     for start in range(0, len(rows), CREATED_TOGETHER):
         timeout_s = context.left_s() or CHUNK_S
@@ -127,8 +128,9 @@ def _find_opened_by_0_2_0(context: CommandContext, openings: Sequence[Opening]) 
         for opening in renamed.values():
             opening.outcome = error
         return False
-    # These accounts exist, so `CreateAccount` opens nothing. It succeeds as a retry if this row once opened the
-    # account. Otherwise it fails with AccountExists, and the row must still be sent under its current name.
+    # Send each row under its old name. That account exists, so `CreateAccount` opens nothing. If this row once opened
+    # the account, the call succeeds as a retry. Otherwise it fails with AccountExists, and the row must still be sent
+    # under its current name.
     asked = [renamed[name] for name in existing]
     is_answered = _create(context, asked, [attrs.evolve(one.row, account=one.row.in_0_2_0) for one in asked])
     for opening in asked:

@@ -1,5 +1,8 @@
 """Read the amounts of a CSV file, with the sign or code of a currency beside them. This module does no I/O.
 
+In this module, a "sign" is a currency symbol or code, such as € or EUR. A "mark" is a point or a comma. The "exponent"
+of a currency is its number of decimals.
+
 It takes two steps. `Amounts.read` finds the number that a cell means, from the file alone. `Written.minor_units` then
 checks it against the currency of its account. So the currency can make an amount invalid, but never changes its value.
 
@@ -10,9 +13,6 @@ decimals or more, and 1,250 for one without decimals.
 
 `bankctl reconcile` pays nothing, so one clue is enough for it to read 1,250 as 1250: the decimal mark that the other
 amounts show, or else a currency without decimals.
-
-In this module, a "sign" is a currency symbol or code, such as € or EUR. A "mark" is a point or a comma. The "exponent"
-of a currency is its number of decimals.
 """
 
 import re
@@ -80,7 +80,7 @@ class Written:
 
 
 class Amounts:
-    """Reads the amounts of one file. `cells` returns all of them, and is called only if one has two meanings.
+    """Reads the amounts of one file. `cells` returns all their cells, and is called only if an amount is ambiguous.
 
     `stated` is the decimal mark that the user named, or "". `is_exact` says that bankctl wrote the file. `compared_in`
     is the currency of a file that is only compared, and not paid.
@@ -102,7 +102,10 @@ class Amounts:
     def read(self, cell: str, *, signed: bool = False) -> Written:
         """Parse the amount in a cell.
 
-        Raises ValueError if the cell is not an amount in any currency. With `signed` it may be negative.
+        First split off the currency signs and a minus. Then resolve an ambiguous mark, and parse the number with as few
+        decimals as it needs. Last, check that its decimal mark is the stated one.
+
+        Raises ValueError if the cell is not an amount in any currency. With `signed` the amount may be negative.
         """
         text = tidy(cell)
         number, signs = split_signs(text)
@@ -137,7 +140,7 @@ class Amounts:
         # If the decimal mark was only inferred, the currency must confirm the reading. A number that is read as having
         # three decimals needs a currency with three or more. A number that is read as having a thousands separator
         # needs a currency without decimals, unless the file is only compared.
-        if match[1] == mark:
+        if match[1] == mark:  # The number's mark is the decimal mark.
             exponents = EXPONENTS if self.stated else EXPONENTS[GROUP_DIGITS:]
             # A leading zero removes the ambiguity: 01.250 cannot have a thousands separator.
             return f"0{number}", exponents
@@ -189,7 +192,10 @@ def decimals_of(number: str) -> int:
 
 
 def without_zeros(number: str, decimals: int) -> str:
-    """Remove zeros beyond the given decimals. A column of several currencies shows 1630 yen as 1630.00."""
+    """Shorten a number to `decimals` decimals if that removes only zeros. Otherwise return it unchanged.
+
+    This is needed because a column of several currencies shows 1630 yen as 1630.00.
+    """
     mark = mark_of(number)
     # `partition` refuses an empty separator, so without a mark it gets one that no number contains.
     whole, _, fraction = number.partition(mark or "\0")

@@ -121,7 +121,7 @@ def read_payments(table: Table, note_skipped: Callable[[int], None]) -> list[Pay
                 if has_force(record):
                     forced_holds.add(str(record.get("tx_id", "")))
                 continue
-            if ignored_columns or is_recorded:
+            if ignored_columns or is_recorded:  # Blank the ignored cells, and cut off the extra cells of an export.
                 cells = [None if name in ignored_columns else cell for name, cell in zip(COLUMNS, cells, strict=False)]
             payment = to_payment(len(payments) + 1, line, cells, reading, amounts)
             if read_as_0_2_0:
@@ -190,20 +190,24 @@ def is_zero(cell: object, amounts: Amounts) -> bool:
 def find_total(payments: Sequence[Payment], source: Source) -> Fault | None:
     """Return a fault if the last row looks like a spreadsheet's total row, and not like a payment.
 
-    Its amount must be the sum of the others. It must also lack an account, or pay one with a name such as "total".
+    The amount of a total row is the sum of the other rows. A row that lacks an account needs no further evidence. A row
+    with both accounts may be a real payment, so it is suspected only if all of these hold:
+
+    - The user has not confirmed the file with --expect-total.
+    - Its target is a word such as "total". With --from, it is enough that the target begins with such a word.
+    - At least two rows are above it, or one with --from.
+    - All rows above it have the same source as this row, and none of them pays its target.
     """
     if len(payments) < 2:
         return None
-    has_payer = "from" in source.naming.supplied  # --from gives every row a payer, even a total row.
+    has_from_flag = "from" in source.naming.supplied  # --from gives every row a source, even a total row.
     message = f"amount: {TOTAL_ADVICE}"
     last = payments[-1]
-    says_total = TOTAL.match if has_payer else TOTAL.fullmatch
+    says_total = TOTAL.match if has_from_flag else TOTAL.fullmatch
     if last.source and last.target:
-        # The row has both accounts, so it may be a real payment to an account that is called "total". Suspect a sum
-        # only if all rows above it have the same payer as this one, and none of them pays that account.
         rows = payments[:-1]
         message = PAYMENTS.suspicion(message)
-        has_enough_rows = has_payer or len(rows) > 1
+        has_enough_rows = has_from_flag or len(rows) > 1
         if source.expected_totals or not says_total(last.target) or not has_enough_rows:
             return None
         if any(row.source != last.source or row.target == last.target for row in rows):
@@ -243,8 +247,11 @@ def is_ascii(payment: Payment) -> bool:
 
 
 def to_payment(number: int, line: int, cells: Cells, reading: Reading, amounts: Amounts) -> Payment:
-    """Parse one row as a payment. Raises ValueError if a cell has another type, or is not what its column says."""
-    written_id = "" if cells[3] is None else cells[3]  # 0 and false are not "no id"
+    """Parse one row as a payment. Raises ValueError if a cell has another type, or is not what its column says.
+
+    The accounts and the id are normalized. If that changes one of them, `Payment.typed` keeps the file's spelling.
+    """
+    written_id = "" if cells[3] is None else cells[3]  # Only None means "no id". `to_text` must refuse 0 and false.
     source, target, tx_id = to_text("from", cells[0]), to_text("to", cells[1]), to_text("tx_id", written_id)
     normalized = (reading.account(source), reading.account(target), reading.value(tx_id))
     normal_source, normal_target, normal_id = normalized
@@ -280,8 +287,9 @@ def to_payment(number: int, line: int, cells: Cells, reading: Reading, amounts: 
 def require_value(column: str, text: str) -> None:
     """Raise ValueError for a word such as NULL.
 
-    As an id, NULL would block the next payment with that word. It is not read as an empty cell either: an earlier
-    bankctl took it for an id, and the computed ids of the other rows depend on it.
+    If NULL were taken for an id, the ledger would refuse the next payment that has NULL, too. It cannot be read as an
+    empty cell either. An earlier bankctl took it for an id, and the ids that are computed for the rows without one
+    depend on that reading.
     """
     if text.lower() in _NO_VALUE:
         raise ValueError(f"{column}: {text!r} is what a tool writes for no value (leave the cell empty)")
@@ -344,7 +352,10 @@ def to_text(column: str, cell: object) -> str:
 
 
 def csv_amount(cell: object, amounts: Amounts) -> tuple[int, Written | None]:
-    """Return the minor units as if the currency were the default one, and what is needed to correct them later."""
+    """Parse a decimal amount. Return its minor units as if the currency were the default one, and the parsed cell.
+
+    currencies.py later corrects the amount by the parsed cell, which is None for an ordinary amount such as 12.50.
+    """
     cell = "" if cell is None else to_text("amount", cell)
     try:
         if not amounts.stated and _ORDINARY_AMOUNT.fullmatch(cell):
@@ -397,8 +408,8 @@ def repeated_ids(payments: Sequence[Payment]) -> Iterator[Fault]:
             continue
         for tx_id in dict.fromkeys((payment.tx_id, payment.row_id)):
             first = owners.setdefault(tx_id, payment)
-            is_shared = tx_id != payment.row_id and first.legs and first.transaction == payment.transaction
-            if first is not payment and not is_shared:
+            is_fellow_leg = tx_id != payment.row_id and first.legs and first.transaction == payment.transaction
+            if first is not payment and not is_fellow_leg:
                 location = f"payment {first.number}" if first.line == payment.line else f"line {first.line}"
                 is_copy = (first.source, first.target, first.amount) == (payment.source, payment.target, payment.amount)
                 advice = "which has the same payment (delete one)" if is_copy else "and each transfer needs its own"

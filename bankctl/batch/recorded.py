@@ -96,9 +96,11 @@ def as_recorded(
 ) -> Payment:
     """Add an exported row's time, `force` flag, exponent and leg number to its payment. Raises ValueError.
 
-    `forced_holds` has the ids of forced holds, whose captures count as forced. `keeps_transactions` is false with
-    --ignore transaction, which sends each leg as a transfer of its own. Otherwise a leg such as order-7#2 becomes leg 2
-    of the transaction order-7. It then loses `in_0_2_0`, the row as early builds of 0.2.0 parsed it.
+    `forced_holds` has the ids of forced holds, whose captures count as forced.
+
+    A row with an id such as order-7#2 becomes leg 2 of the transaction order-7. Such a leg drops `in_0_2_0`, the row as
+    early builds of 0.2.0 parsed it. With --ignore transaction, `keeps_transactions` is false, and each leg stays a
+    transfer of its own.
     """
     was_forced = has_force(record) or str(record.get("hold")) in forced_holds
     payment = attrs.evolve(payment, time=str(record.get("time", "")), was_forced=was_forced)
@@ -123,7 +125,10 @@ def to_count(record: Record, column: str, limit: int) -> int:
 
 
 def incomplete(payments: Sequence[Payment], unpaid_ids: set[str]) -> Iterator[Fault]:
-    """Yield a fault for each transaction that lacks a leg. `unpaid_ids` are those of the rows of other kinds."""
+    """Yield a fault for each transaction that lacks a leg, or whose rows disagree on the number of legs.
+
+    `unpaid_ids` has the ids of the file's rows that are not payments, such as holds. These legs count as present.
+    """
     legs = [payment for payment in payments if payment.legs]  # `legs` counts the legs of the row's transaction.
     present = unpaid_ids | {leg.row_id for leg in legs}
     first_legs: dict[str, Payment] = {}
@@ -142,10 +147,11 @@ def incomplete(payments: Sequence[Payment], unpaid_ids: set[str]) -> Iterator[Fa
 
 
 def unpaid_rows(table: Table) -> Iterator[Fault]:
-    """Yield a fault for each row that moved no money, in a DataFrame of transfers that is sent as a file of payments.
+    """Yield a fault for each row that moved no money, if the file comes from `to_pandas` or a Parquet export.
 
-    `to_pandas` and a Parquet export mark such rows in the columns `ok` and `kind`. A payment file has no such columns,
-    so the user must pass them to --ignore. Without this check, refused transfers and holds would then be paid.
+    `has_records` does not recognise such a file, so it is read as an ordinary payment file. Its columns `ok` and `kind`
+    mark refused transfers and holds. A payment file has no such columns, so the user must pass them to --ignore.
+    Without this check, those rows would then be paid.
     """
     if not {"ok", "exponent"}.issubset(table.source.naming.ignored):  # These two columns identify such a file.
         return
@@ -160,14 +166,16 @@ def unpaid_rows(table: Table) -> Iterator[Fault]:
 
 
 def check_expired(payments: Sequence[Payment], ledger: Lookups, *, may_force: bool) -> None:
-    """Handle exported payments from accounts whose money expires. `may_force` is the flag --force-expired.
+    """Force or refuse the exported payments from accounts whose money expires (`spend_until`).
 
-    An account may have expired since it paid, and the new bank would then refuse the copy. With the flag, every payment
-    from an account with a `spend_until` is forced, so a later run sends the same legs whatever the time is. A reversal
-    needs no force.
+    An account may have expired since it paid, and the new bank would then refuse the copy of that payment. Reversals
+    are not affected.
+
+    With `may_force` (--force-expired), this sets `is_forced` on every payment from an account with a `spend_until`. It
+    does so even if the account has not expired yet, so that a later run sends the same legs whatever the time is.
 
     Raises:
-      BatchInvalid: nothing may be forced, and the ledger would refuse a new payment because its source has expired.
+      BatchInvalid: `may_force` is false, and a payment that the new bank lacks comes from an expired account.
       BankError: the ledger could not be asked.
     """
     debits = [row for row in payments if row.is_recorded and not row.reverses]

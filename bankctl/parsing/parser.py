@@ -12,6 +12,9 @@ environment variable counts as not set, and a note says so.
 A *switch* is a flag that takes no value, and so has no `metavar`. A flag's `name` is as in Python (`token_file`), and
 its `word` as on the command line (`--token-file`). `command.typed` is a command's full name, such as "account create".
 
+Two mappings describe the flags on the command line, both by the flag's name. A `Typed` has all values of each flag, in
+order. The mapping of strings, `given`, has only the last value of each flag, which is the one that usually counts.
+
 argparse and cyclopts do not fit: on Python 3.11 argparse cannot combine flags anywhere with optional arguments and
 `--`, and cyclopts adds 35 ms to the start of each command, which should take 100 ms in all.
 """
@@ -85,7 +88,11 @@ class UnknownFlag(Exception):
 
 
 def parse(grammar: Grammar, argv: Sequence[str], environ: Mapping[str, str]) -> Invocation | HelpRequest:
-    """Parse a command line. Raises CommandFailed with a usage error if it is invalid."""
+    """Parse a command line. Raises CommandFailed with a usage error if it is invalid.
+
+    First find the command, and return early if the user asks for help. Then refuse flags that do not fit the command or
+    each other. Last, parse the values of the arguments and flags, with the environment as a fallback for flags.
+    """
     typed, words = split_flags(grammar, argv)
     if words == [HELP, FLAGS]:
         return HelpRequest(None)
@@ -168,7 +175,7 @@ def wants_json(argv: Sequence[str], environ: Mapping[str, str]) -> bool:
 def split_flags(grammar: Grammar, argv: Sequence[str]) -> tuple[Typed, list[str]]:
     """Separate flags from other words. Return the values of each flag by its name ("" for a switch), and the words."""
     known = {word: flag for flag in grammar.every_flag() for word in flag.words}
-    given: Typed = {}
+    typed: Typed = {}
     words: list[str] = []
     rest = iter(argv)
     try:
@@ -177,9 +184,9 @@ def split_flags(grammar: Grammar, argv: Sequence[str]) -> tuple[Typed, list[str]
                 words.extend(rest)
             elif word.startswith("--"):
                 name, equals, text = word.partition("=")
-                read_flag(known, name, text if equals else None, rest, given)
+                read_flag(known, name, text if equals else None, rest, typed)
             elif word.startswith("-") and not word[1:2].isdigit() and word != "-":
-                read_short_flags(known, word, rest, given)
+                read_short_flags(known, word, rest, typed)
             else:
                 words.append(word)
     except UnknownFlag as unknown:
@@ -187,7 +194,7 @@ def split_flags(grammar: Grammar, argv: Sequence[str]) -> tuple[Typed, list[str]
         flags = grammar.every_flag() if isinstance(found, Group) else grammar.flags_of(found)
         meant = suggestion(str(unknown), [flag.word for flag in flags])
         raise usage(f"unknown flag {unknown}{meant}", help_hint(found)) from None
-    return given, words
+    return typed, words
 
 
 def read_short_flags(known: Mapping[str, Flag], combined: str, rest: Iterator[str], given: Typed) -> None:
@@ -201,7 +208,11 @@ def read_short_flags(known: Mapping[str, Flag], combined: str, rest: Iterator[st
 
 
 def read_flag(known: Mapping[str, Flag], word: str, text: str | None, rest: Iterator[str], given: Typed) -> None:
-    """Record a flag and its value, which is either attached to it or the next word."""
+    """Add the flag `word` and its value to `given`.
+
+    `text` is the value that was attached to the flag, as in `--word=VALUE`. If it is None and the flag needs a value,
+    the value is the next word of `rest`.
+    """
     flag = lookup(known, word, typed=word)
     if flag.metavar and text is None:
         text = next(rest, None)
@@ -240,12 +251,12 @@ def member(grammar: Grammar, group: Group, word: str) -> Command | Group:
     members = grammar.members(group)
     if word in members:
         return members[word]
-    typed = " ".join((*group.path, word))
+    unknown_command = " ".join((*group.path, word))
     # Suggest the command listed for this common mistake, else one with this word in its name, else a similar word.
     namesake = next((command.typed for command in grammar.commands if word in command.path), None)
-    elsewhere = grammar.guesses.get(typed, namesake)
+    elsewhere = grammar.guesses.get(unknown_command, namesake)
     meant = f"; did you mean {elsewhere}?" if elsewhere else suggestion(word, [*members, HELP])
-    raise usage(f"unknown command {typed!r}{meant}", help_hint(group))
+    raise usage(f"unknown command {unknown_command!r}{meant}", help_hint(group))
 
 
 def refuse_flags_of_other_exports(given: Mapping[str, str]) -> None:
@@ -277,9 +288,10 @@ def refuse_unknown_flags(grammar: Grammar, command: Command, given: Iterable[str
 def without_unused_variables(
     command: Command, given: Mapping[str, str], environ: Mapping[str, str]
 ) -> Mapping[str, str]:
-    """Return `environ` without the variables of flags that need a switch that was not given.
+    """Return `environ` without the variables that do not apply to this command line.
 
-    Raises CommandFailed with a usage error if such a flag is on the command line.
+    Some flags work only together with a switch, `flag.needs`. If that switch is absent, the flag's variable is ignored.
+    If the flag itself is on the command line without its switch, this raises CommandFailed with a usage error.
     """
     for flag in command.flags:
         if flag.needs is not None and flag.needs.name not in given:
@@ -303,7 +315,7 @@ def with_url_settings(
         settings = url_settings(given["endpoints"] if is_flag else environ.get(variables["endpoints"], ""))
     except ValueError as error:
         raise usage(f"{'--endpoints' if is_flag else variables['endpoints']}: {error}", help_hint(command)) from None
-    if "data" in given:  # The URL describes another bank than that of the folder.
+    if "data" in given:  # --data opens a local folder, so the settings for a server do not apply.
         return environ
     of_url = {variables[name]: text for name, text in settings.items() if name in variables and text}
     return {**environ, **{name: text for name, text in of_url.items() if is_flag or not environ.get(name)}}
@@ -334,7 +346,8 @@ def argument_value(command: Command, argument: Argument, text: str | None) -> ob
 
 def flag_value(command: Command, flag: Flag, typed: Typed, environ: Mapping[str, str]) -> object:
     """Return a flag's parsed value: from the command line, or else its environment variable, or else its default."""
-    # A flag without a metavar is a boolean switch. An absent switch is False, unless it has a variable to consult.
+    # A switch is True if it is on the command line. An absent switch is False, unless it has an environment variable:
+    # then it is looked up below, like any other flag.
     if not flag.metavar and (flag.name in typed or not flag.env):
         return flag.name in typed
     if flag.collect:  # The flag may be repeated, and this function combines its values.

@@ -1,8 +1,8 @@
 """`bankd recover`: bring back a node that lost its disk. It runs on that node's machine.
 
 A voter with an empty directory has forgotten its votes and acknowledgements, and could vote twice in one term. So the
-cluster removes the old member and adds a new one with the same name: first as a learner,
-and as a voter once it has all data. The steps:
+cluster removes the old member and adds a new one with the same name: first as a learner, and as a voter once it has all
+data. The steps:
 
     1. Check the data directory. It may be empty, or hold an unfinished attempt, or a log without any write: a
        supervisor may have started the node on its new disk. If the identity file META is damaged, the files
@@ -134,9 +134,11 @@ def run(config: Config, *, yes: bool, dry_run: bool, token: str = "") -> int:
 
 
 def find_earlier_attempt(disk: Disk, path: Path) -> Identity | None:
-    """Return the identity in a directory that an earlier attempt created, or whose log has no writes.
+    """Check that the data directory can be used for a recovery, and return its identity, or None if it is empty.
 
-    Return None if the directory is empty or missing.
+    A missing directory counts as empty. A directory with files is accepted in two cases. Either a join may have created
+    it, as in an earlier attempt of this command (`require_lost_node` checks that further). Or its log has no writes,
+    because a supervisor has started the node on its new disk.
 
     Raises:
       MetaDamaged: the identity file is damaged, so no node can start there.
@@ -225,7 +227,10 @@ def why_no_leader(config: Config, answers: Answers) -> str:
 
 
 def require_lost_node(config: Config, leader: NodeStatus, earlier: Identity | None) -> None:
-    """Check that this node has lost its data. `earlier` is the result of `find_earlier_attempt`.
+    """Check that this node has lost its data, by comparing its directory with what the leader knows of the node.
+
+    `earlier` is the identity in the data directory, or None if there is none (`find_earlier_attempt`). A node that is
+    not a member passes if its directory has no writes, and is then simply added.
 
     Raises:
       NotRecovered: the node is not lost, or this is the wrong machine.
@@ -252,7 +257,8 @@ def require_lost_node(config: Config, leader: NodeStatus, earlier: Identity | No
             f"{name} is running, and has lost nothing: {where} (check that this is the right machine; "
             f"if it is, stop {name} first)"
         )
-    # `member.identity` is the id of the data directory that the cluster knows.
+    # `member.identity` is the id of the data directory with which the cluster knows this member. A directory from a
+    # join (`id_given`) that has another id is outdated. A voter whose directory has the same id needs no recovery.
     if earlier is not None and earlier.id_given and member.identity != earlier.directory_id:
         raise not_empty(path, f"it is an older one: {name} has used another directory since")
     if earlier is not None and member.voter and member.identity == earlier.directory_id:
@@ -293,6 +299,8 @@ async def serve_until_member(
     done: Watch,
 ) -> None:
     """Serve until this node is a member with all data, or until `shutdown` is set. `done` receives the new members.
+
+    While the node runs, `client` asks the leader to replace the member by itself, and `watch` receives the progress.
 
     `has_begun` means that an earlier attempt may already have added this directory to the cluster. The node must then
     be running before the replacement is requested, or the leader would remove it again.

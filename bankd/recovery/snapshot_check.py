@@ -54,7 +54,7 @@ class SnapshotCheck:
     content: Content | None
     damage: Finding | None
     is_foreign: bool = False  # the snapshot belongs to another cluster
-    lacks_history: bool = False  # a history file is missing or damaged, and a start uses the snapshot all the same
+    lacks_history: bool = False  # a history file is missing or damaged, but a starting node would still use it
 
     @property
     def index(self) -> LogIndex:
@@ -72,7 +72,8 @@ class SnapshotCheck:
 
     def load(self) -> tuple[Ledger, HistoryFiles]:
         """Reread the snapshot into a ledger. Raises SnapshotDamaged if its bytes have changed since the check."""
-        # The ids of a damaged history file cannot be read from it, so reuse the node's own index of them.
+        # The ledger needs the ids of all spilled rows, and a damaged history file cannot supply them. In that case,
+        # reuse the id index that the node has built in the history folder of its data directory.
         ids_directory = self.path.parent.parent / HISTORY if self.lacks_history else None
         reader = open_snapshot(self.path)
         history = BackupHistory(reader)
@@ -134,9 +135,10 @@ def check_own_snapshot(path: Path, file: str, cluster_id: ClusterId | None) -> S
 
 
 def as_start_uses_it(snapshot: SnapshotCheck) -> SnapshotCheck:
-    """Return the check of a snapshot that lists a damaged history file.
+    """Reassess a snapshot that lists a damaged history file, as a starting node would.
 
-    The snapshot counts as undamaged if it still loads, because a starting node needs only the ids of that file.
+    A starting node needs only the ids of that file, which its id index may still have. So if the snapshot has the right
+    name and cluster, and still loads, return it without damage and with `lacks_history` set. Otherwise return it as is.
     """
     if not snapshot.is_foreign and log_position_in(snapshot.path.name) == (snapshot.index, snapshot.term):
         usable = attrs.evolve(snapshot, damage=None, lacks_history=True)

@@ -82,13 +82,15 @@ def conflict_of(comparison: ArchiveComparison) -> NodeError | None:
 def error_of(replacement: Replacement, comparison: ArchiveComparison) -> BankReplaced:
     """Return the exception for a refusal. It names the `keep` command to run if this bank is the real one after all."""
     if not comparison.folder:
-        # The bank is a server, so the command needs the number of its timeline. Suppose it has shipped to timeline 3.
-        # Once a copy has appended other writes to 3, `own` is None, while `own_or_former` is still 3.
+        # The bank is a server, so the command needs the number of a timeline. `own` is the timeline that the bank may
+        # continue. `own_or_former` falls back to the one that it last shipped to. The two differ if the bank has
+        # shipped to timeline 3, say, and a copy has then appended other writes to 3: `own` is None, and the other is 3.
         if comparison.verdict is Verdict.REPLACED:
             # This verdict means that a `keep` has discarded `own_or_former`, so that is the timeline to bring back.
             to_keep = comparison.own_or_former
         else:
-            # Keeping a former timeline would choose the copy. For None, the error advises to begin a new timeline.
+            # A former timeline now ends with the copy's writes, so keeping it would choose the copy and not this bank.
+            # If `own` is None, the error advises to begin a new timeline instead.
             to_keep = comparison.own
         return replacement.error_of_server(None if to_keep is None else to_keep.number)
     if comparison.may_open:  # The archive would let the folder open, but an earlier note still blocks it.
@@ -110,7 +112,8 @@ def is_lifted(note: Replacement, comparison: ArchiveComparison) -> bool:
     """Return whether a folder's note is obsolete, so that the folder may accept writes again.
 
     `may_open` alone is not enough. An archive that was emptied, or put back to an older copy of itself, knows nothing
-    of the other bank, and would let the folder open. So an operator must have decided, or the folder have caught up.
+    of the other bank, and would let the folder open. So in addition, either an operator has run `keep`, or the folder
+    has caught up with the other bank.
     """
     if not comparison.may_open:
         return False
@@ -123,11 +126,13 @@ def is_lifted(note: Replacement, comparison: ArchiveComparison) -> bool:
 def _has_caught_up(note: Replacement, comparison: ArchiveComparison) -> bool:
     """Return whether the folder now has the other bank's writes, because that bank's files were copied over it.
 
-    Copying leaves the note in place. But it overwrites `left_at`, the folder's record of where it last shipped to.
+    Copying leaves the note in place. But it overwrites `left_at`, the folder's record of where it last shipped to. All
+    of these must hold:
 
-    The checks form a chain. The archive is the one that caused the note, and has not been rolled back, so it still
-    shows the other bank. The folder has last shipped to that bank's timeline, or to a later one. And the folder has
-    every write of a head, so its files are not a stale copy.
+    1. The archive is the one that caused the note.
+    2. The folder has last shipped to the other bank's timeline, or to a later one.
+    3. The archive has not been rolled back, so it still shows the other bank.
+    4. The folder has every write of a head, so its files are not a stale copy.
     """
     if note.archive != comparison.archive or comparison.left_at is None or not comparison.heads:
         return False

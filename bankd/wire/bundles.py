@@ -5,17 +5,20 @@ bundled, `join_parts` builds the bundle, and the `*_answers` functions make the 
 
 protobuf parses two concatenated requests as one request with the rows of both. So batches of one transfer, and
 requests with one transaction, are joined without being decoded. But requests are untrusted, and no byte of one call may
-become part of another call's row. So a request is joined only if
+become part of another call's row. A batch stores its rows in *columns*, which are repeated fields such as `amounts`.
+The sequence of fields in a request is its *shape*. A request is joined only if
 
-- each of its fields has a length, and the last one ends where the request ends. Otherwise it would swallow the
+- each of its fields has a length, and the last one ends where the request ends. Otherwise that field would swallow the
   beginning of the next request;
-- it has exactly one value in each of its columns, and no other field. Otherwise the later values would shift;
-- the other requests have the same columns. That is its *shape*.
+- it has exactly one value in each of its columns, and no other field. Otherwise the values of the following requests
+  would shift into the wrong rows;
+- it has the same shape as the other requests of the bundle.
 
 The content of a field cannot spill into another field. If the content is invalid, the joined request is refused as a
 whole.
 
-The fields of Transfer and GetBalance are not repeated. So each such request is parsed alone.
+Transfer and GetBalance requests cannot be concatenated, because their fields are not repeated. So each is parsed alone.
+Transfer calls then become the rows of one batch, and GetBalance calls share one linearizable read.
 """
 
 from collections.abc import Sequence
@@ -123,7 +126,11 @@ def _read_balance(body: bytes) -> tuple[bytes, Part] | None:
 
 
 def join_parts(method: int, parts: Sequence[Part]) -> tuple[int, bytes]:
-    """Return the method and the request for calls with this method and the same shape."""
+    """Return the method and the request of a bundle. All `parts` come from calls of `method` with the same shape.
+
+    The rows of Transfer calls are encoded as a batch. GetBalance calls are replaced by the placeholder `_ANY_BALANCE`.
+    The requests of the other methods are concatenated.
+    """
     if method == _TRANSFER:
         return _TRANSFERS, encode_submit_transfers(*join_transfers(parts).columns)
     return method, _ANY_BALANCE if method == _BALANCE else b"".join(parts)

@@ -47,10 +47,10 @@ ANSWER_BYTES: Final = 128  # the size of most answers, with their frame
 ACCOUNT_BYTES: Final = 192  # the size of most accounts on a page; labels may make them five times as long
 TRANSFER_BYTES: Final = 256  # the size of most transfers or holds on a page; texts may make them nine times as long
 OUTCOME_BYTES: Final = 32  # the size of most outcomes of a transaction
-# A batch is about this many times larger than its answer, which takes one byte for a row, or more if it is refused.
+# A batch is about this many times larger than its answer, which takes one byte for a transfer, or more for a refusal.
 WRITE_SHRINKS: Final = 16
 
-# A filter for these kinds needs no feature: an older node ignores the filter, but has only transfers anyway.
+# A `kinds` filter with this value needs no feature: an older node ignores the filter, but has only transfers anyway.
 _ONLY_TRANSFERS: Final = (LegKind.TRANSFER,)
 _DESCRIPTORS: Final[Mapping[str, MethodDescriptor]] = {
     method.name.upper(): method
@@ -73,8 +73,9 @@ class Rpc:
     """One call.
 
     Attributes:
-      request: the class of the request. A write has none, because its request is logged as it came.
-      answer: the class of the response.
+      request: the Python class that the request message is converted to. A write has none, because its request is
+        logged as it came.
+      answer: the Python class that the response message is converted to.
       renamed: maps attributes of `request` and `answer` to protobuf fields, where the names differ.
       decode: names the node's function for a request that is not converted by name, as "module.function" in this
         package. It is only a name so that clients, which must start fast, do not load the code of a node.
@@ -83,11 +84,13 @@ class Rpc:
       complete: adds to a read whatever is not a plain field, such as the position in its page token.
       is_slow: says whether a read takes so long that no bound on its staleness can be promised. The node then serves
         a bounded read as a linearizable one.
-      has_rows: the request may be long, and has size limits of its own. All other requests must be short.
+      has_rows: the request has a list, such as the transfers of a batch. So it may be long, and has size limits of its
+        own. All other requests must be short.
       needs_leader: a follower forwards the call to the leader. Writes are always forwarded, and need not set this.
       answer_bytes: about how long the answer is, or a function that says so for a decoded request.
       feature: what a node must announce to get this call.
-      later_fields: maps a feature to the attributes that need it, separated by spaces. Older nodes ignore these.
+      later_fields: maps a feature to the attributes of `request` that came with it, separated by spaces. An older node
+        would ignore such an attribute, so a request that sets one needs the feature.
       nested_features: returns the features that are needed by newer fields nested in the attributes of a request.
       tenant_fields: the attributes of `request` that a tenant may set, separated by spaces. None denies tenants the
         call. "" allows a call that has no such attributes.
@@ -145,7 +148,11 @@ class Rpc:
         return None
 
     def needed_features(self, request: Any) -> Feature:
-        """Return what a node must announce to be sent this request."""
+        """Return the features that a node must announce to be sent this request.
+
+        These are the feature of the call, those of nested fields, and that of each later field that the request sets to
+        something other than its default. The one exception is `_ONLY_TRANSFERS`.
+        """
         needed = self.feature
         if self.nested_features is not None:
             needed |= self.nested_features(request)

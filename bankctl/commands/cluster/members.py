@@ -87,10 +87,15 @@ def remove_node(context: CommandContext, *, node: str, dry_run: bool, yes: bool)
 
 
 def replace_node(context: CommandContext, *, old: str, new: str | None, address: str, dry_run: bool, yes: bool) -> Exit:
-    """Replace `old` by `new`. Without `new`, the same node joins again with an empty disk."""
+    """Replace `old` by `new`. Without `new`, the node replaces itself: it joins again with an empty disk.
+
+    This refuses to replace the node with the most complete data, to let a healthy voter replace itself, and to replace
+    one voter by another. Otherwise it asks for confirmation, waits for a new node to start, and makes the change.
+    """
     view = ask_nodes(context)
     new = new or old
-    # A node that replaces itself is first removed, and then added. An interrupted command may have only removed it.
+    # A node that replaces itself is first removed, and then added. If the command is interrupted between the two, a
+    # second run no longer finds the node. So the errors for an unknown node and for an interruption advise `add-node`.
     add_hint = ""
     if old == new:
         add_hint = f"; if it was removed already, run: {shell_command('bankctl cluster add-node', old)}"
@@ -209,7 +214,7 @@ def quorum(voters: Sequence[str]) -> int:
 
 
 def refuse_most_complete_node(view: ClusterView, node: NodeView) -> None:
-    """Refuse to remove a node that the others reject, if it has applied more entries than their leader.
+    """Refuse to remove an `outside` node that has applied more entries than the leader of the other nodes.
 
     In that case the other nodes have lost their disks, and this node has the most complete data.
     """

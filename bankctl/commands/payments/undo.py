@@ -34,6 +34,7 @@ from bankd.types import PAYMENT_KINDS, LegKind
 
 RUN_AGAIN: Final = "run the same command again for the rest"
 NAMED_MAX: Final = 10  # ids in a warning
+# The kinds of legs that need no warning, because a reversal undoes them or because they have changed nothing.
 _UNDONE_OR_HARMLESS: Final = frozenset({*PAYMENT_KINDS, LegKind.HOLD, LegKind.EMPTY, LegKind.CHECK})
 
 COUNTS: Final = {outcome: Column(outcome.value.replace(" ", "_"), INT) for outcome in UndoOutcome}
@@ -70,6 +71,10 @@ def reverse_selected(
     dry_run: bool,
     yes: bool,
 ) -> Exit:
+    """Plan the reversals, warn of what they leave out, ask the user, send them, and print the outcomes.
+
+    With `dry_run`, nothing is sent, and the output shows the plan.
+    """
     printer = context.printer
     since_ns, until_ns = period(since, until, timezone)
     warn_of_value_dates(printer, [value_date])
@@ -101,10 +106,12 @@ def reverse_selected(
         printer.warn(warning)
     if plan.denied and dry_run:
         printer.warn("this caller may not send some of these reversals")
+    # A denied plan needs no confirmation, because `_send` raises NotAllowed for it and sends nothing.
     if plan.payments and not (dry_run or yes or plan.denied):
         ask_user(context, *_summary(plan.reversals), "A reversal cannot be reversed.")  # raises unless the user agrees
     done = plan if dry_run else _send(context, plan)
-    # These payments captured a part of a selected hold after the plan was made.
+    # A plan's `left_out` has related payments that it does not undo. A result's `left_out` has other payments: those
+    # that captured a part of a selected hold after the plan was made.
     captured_since = done.left_out if isinstance(done, UndoResult) else ()
     printer.listing(_listing(done.reversals, len(plan.left_out) + len(captured_since), dry_run=dry_run))
     printer.flush()
@@ -191,7 +198,7 @@ def _summary(reversals: Sequence[Reversal]) -> Iterator[str]:
 
 
 def _listing(reversals: Sequence[Reversal], left_out: int, *, dry_run: bool) -> Listing:
-    """Return the result. As text it has a line only for each refused reversal."""
+    """Return the command's output: a summary, and a row for each leg. The text format lists only refused reversals."""
     counts = Counter(one.outcome for one in reversals)
     row = {"dry_run": dry_run, "left_out": left_out, **{column.key: counts[one] for one, column in COUNTS.items()}}
     lines = ["dry run: nothing was sent", *_summary(reversals)] if dry_run else _summary(reversals)

@@ -8,16 +8,19 @@ bytes arrived, or time passed. Then it does what the core asks for:
     bytes_to_send     what to write to a connection
     wake_at           when to call `handle_timers`
 
+A `Pending` is one caller's wait for its result, and a `Request` is what is sent for one or more callers. A *row* is a
+single transfer or transaction that may share a request, and is its own `Pending`. A *Hello* is the handshake message.
+
 The life of a call
-1. It waits until fewer than `max_in_flight` calls are in progress, and then for a connection. Single transfers and
-   transactions of many callers share requests (coalescer.py).
+1. It waits until fewer than `max_in_flight` calls are in progress, and then for a connection. connector.py decides
+   which connections exist. The rows of many callers share requests (coalescer.py).
 2. It is sent with a number of its own. The answer with that number ends it.
 3. After a refusal or a lost connection it is sent again with the same ids. That happens immediately if the refusal
    names a leader or if the first try lost its connection, and otherwise after a backoff. Callers that have stopped
    waiting are left out. A refused shared request is split if its parts might succeed separately (coalescer.py).
 4. At its deadline it ends with the most precise error that is true (call_errors.py).
 
-Invariant: a call that has not ended is in exactly one of these places.
+Invariant: a call that has not ended is in exactly one of these places. This module moves calls between them.
 
     place                it waits there for
     `_backlog`           `_in_flight`, the number of calls in the other places, to fall below `max_in_flight`
@@ -26,16 +29,12 @@ Invariant: a call that has not ended is in exactly one of these places.
     `connection.calls`   its answer
 
 Only a call on the fast path is in none of them. The blocking driver sends it by itself on an idle connection, and hands
-it over with `sent` if anything happens but its answer (drivers/sockets.py).
+it over with `sent` if anything other than its answer comes next (drivers/sockets.py).
 
-This module moves calls between these places. connector.py decides which connections exist.
-
-A *row* is a single transfer or transaction that may share a request. A `Pending` is one caller's wait for its result,
-and a row is its own `Pending`. A *Hello* is the handshake message that each side sends first.
-
-A client *pins* the id of its cluster, so that it never retries a write on another one. The Hello of a leaderless node
-is not enough for that, so its id stays in `connection.unpinned_cluster_id`. A call to such a node first *claims* the
-id, which keeps other threads from pinning a different one. `end_claim(binds=True)` then pins it (known_cluster.py).
+A client *pins* the id of its cluster, so that it never retries a write on another one (known_cluster.py). A leaderless
+node may be left over from before a restore, so the id in its Hello is only kept in `connection.unpinned_cluster_id`.
+Each call to such a node first *claims* that id, which keeps other threads from pinning a different one. `end_claim`
+releases the claim. It also pins the id if `binds` is true: the node's ledger has answered, or may have taken a write.
 """
 
 from collections import deque
@@ -321,6 +320,7 @@ class ClientCore:
     # Starting
 
     def _start(self, item: Request | AnyRow, pending: Pending[T], now: float) -> None:
+        """Admit a new call, or put it into the backlog. If `item` is a row, `pending` is that same object."""
         if self.closed:
             pending.error, pending.done = closed_error(None, pending.idempotency_key), True
             return
@@ -406,9 +406,9 @@ class ClientCore:
         # Only the first old node sets the error, so that further old nodes do not hide a newer node's refusal.
         if request.refusal is None or not request.passed_over:
             request.refusal = too_old(connection.node_id, connection.software)
-        is_new = connection.address not in request.passed_over
+        is_first_visit = connection.address not in request.passed_over
         request.passed_over += (connection.address,)
-        if is_new and self._connector.pass_over(connection):
+        if is_first_visit and self._connector.pass_over(connection):
             self._enqueue(request, now, delay_s=0.0)
             self._ensure_connection(now)
         else:
@@ -471,7 +471,7 @@ class ClientCore:
         self._outages.served(connection.address, request.call)
 
     def refused(self, connection: Connection, call_id: int, refusal: Refusal, now: float) -> None:
-        """Record that the node has refused a try, and try again if that can help."""
+        """Handle a refused try: resend the request with a new token, or split it, or retry it, or else fail it."""
         request = connection.calls.get(call_id)
         if request is None:
             return
@@ -636,7 +636,7 @@ class ClientCore:
         ]
 
     def _callers_without_request(self) -> list[AnyPending]:
-        """Return the callers that were never sent: those in the backlog, and those that wait for a shared request."""
+        """Return the callers whose calls were never sent: those in the backlog, and the rows in the coalescer."""
         return [pending for item in (*self._coalescer.rows, *self._backlog) for pending in _callers(item)]
 
     def _due_times(self, now: float) -> Iterator[float]:

@@ -3,8 +3,9 @@
 The refund methods, their previews and the transactional outbox of `bankd.sql` all use this code. The amounts come from
 the pure rules in rules/refunds/. There, a `Refund` has the caller's arguments, and a `Part` the legs that they select.
 
-A retry must send the same amounts as the first try, although less is left to refund by then. So the functions also read
-`sent`, the transaction that is already recorded under the refund's id, and copy its amounts.
+`original` is the payment or its id, and `tx_id` is the id of the refund itself. A retry must send the same amounts as
+the first try, although less is left to refund by then. So the functions also read `sent`, the transaction that is
+already recorded under `tx_id` (None if there is none), and copy its amounts.
 
 `left_s` returns the seconds until the call's timeout. A *tenant* is a caller that may read only the accounts with
 certain prefixes.
@@ -56,8 +57,11 @@ async def id_to_refund(
     First, this raises ValueError if `payer` or `pro_rata` is given without an amount.
 
     Second, a `Payment` that was listed for an account or a prefix may show only a part of its transaction, such as one
-    seller's share. Its id would refund the whole transaction, so this raises InvalidArgument unless the refund names an
-    `account` or a `prefix`, or its `tx_id` is already recorded.
+    seller's share. Its id would refund the whole transaction, so this raises InvalidArgument, except in three cases:
+
+    - The refund names an `account` or a `prefix`, which selects the part.
+    - The listed account or prefix stands for the whole payment, as the only payer does (`Party.stands_for`).
+    - `tx_id` is already recorded, so the call is a retry.
     """
     original_id = id_of("original", original)
     lookups = ClientLookups(client, left_s)
@@ -137,13 +141,20 @@ async def _resolve_currency(lookups: Lookups, refund: Refund) -> Refund:
 
 
 async def _plan_amounts(lookups: Lookups, part: Part, refund: Refund, sent: Transaction | None) -> reversals.Plan:
-    """Return the legs that a refund pays back, each with its amount (rules/refunds/reversals.py)."""
+    """Return the legs that a refund pays back, each with its amount (rules/refunds/reversals.py).
+
+    `plan_reversal` computes the amounts. Before that, this function makes the checks and reads that the refund needs:
+
+    - A refund without an amount pays back all that is left. If `sent` has paid back only some of the payment, then
+      `tx_id` belongs to another, partial refund, and this raises IdConflict.
+    - A refund of an amount without `pro_rata` is refused if the amount does not determine which legs pay it back.
+    """
     original = part.original.tx_id
     reservation = None
     if refund.amount is None:
         if sent is not None and reversals.is_partial_reversal(sent.legs, part.legs):
-            # The first try of this refund may have committed between our reads of the original and of `sent`. Read the
-            # original again before concluding that `sent` was only a partial refund.
+            # `sent` may only look partial: if the first try of this refund committed after the original was read, that
+            # read still shows an amount that is no longer left. So read the original again before raising.
             part = select(await lookups.transaction(original), refund)
             if reversals.is_partial_reversal(sent.legs, part.legs):
                 raise reversals.conflict_with_partial(sent.tx_id, original)
@@ -177,7 +188,8 @@ async def _remaining_amount(
     """Return the amount that reverses all that is left of a transfer. Raises IdConflict."""
     sent = None
     if tx_id is not None:
-        with suppress(TransferNotFound, NotATransfer):  # the id is free, or the ledger will find the conflict
+        # After TransferNotFound the id is free. After NotATransfer it is taken, and the ledger reports that conflict.
+        with suppress(TransferNotFound, NotATransfer):
             sent = await run(client, calls.get_transfer_status(tx_id, LINEARIZABLE), left_s())
     if sent is None:
         return original.amount - original.reversed

@@ -2,7 +2,7 @@
 
 The replica does no I/O. The *driver*, the code around it, passes in events with `step`, then calls `ready()` once and
 carries out the effects (docs/internals/architecture.md). One such cycle is a *turn*. All writes that wait become
-**one** log entry. Committed entries are applied immediately, in log order.
+**one** log entry. Committed entries are applied in log order. Those that are not applied yet are the *backlog*.
 
 Rules:
 - The clocks are parameters: `now_ns` is the driver's monotonic clock, `wall_ns` its wall clock. Entries get `wall_ns`
@@ -93,8 +93,7 @@ __all__ = ["Applied", "EntryCodec", "Replica", "SnapshotPolicy"]
 QUEUED_BYTES_MAX: Final = 64 * 1024 * 1024  # of writes that wait until a new leader can propose
 SWEEP_TICKS: Final = 4  # expired calls are looked for every few ticks
 COMPARE_TICKS: Final = 10 * SWEEP_TICKS  # Digests are compared every 20 heartbeats (2 s), in a few dozen bytes.
-# The *backlog* is the committed entries that are not applied yet. A follower lets them gather until the next tick,
-# within these three limits.
+# A follower lets its backlog grow until the next tick, but only within these three limits (`_defers_apply`).
 GATHERED_ENTRIES_MAX: Final = 32  # together they take less than 1 ms
 GATHERED_BYTES_MAX: Final = 4096  # of an entry: applying a larger one takes long enough by itself
 BACKLOG_BYTES_MAX: Final = 16 * 1024  # of the gathered entries, by estimate: applying them takes a few milliseconds
@@ -436,8 +435,8 @@ class Replica:
 
     @property
     def _wants_entry(self) -> bool:
-        """Whether this leader has something to propose: writes, or the expiry of holds."""
-        if self._writes.queued:
+        """Whether this leader has something to propose now: writes, or the expiry of holds."""
+        if self._writes.queued:  # A few small writes may wait for the previous entry to commit.
             return not self._proposer.gathers(self._now_ns)
         ledger = self.ledger
         if (expiry_ns := ledger.next_expiry_ns) is None or self._no_room is not None:
@@ -452,15 +451,15 @@ class Replica:
 
     @property
     def _defers_apply(self) -> bool:
-        """Whether the backlog, which is not empty, can wait for the next tick, or must wait for history files."""
+        """Whether to leave the backlog unapplied in this turn. The backlog must not be empty."""
         backlog = self._applier.backlog
-        if self._applier.wanted is not None:
+        if self._applier.wanted is not None:  # The next entry waits for rows from history files.
             return True
         if self.waiting_calls or self._has_ticked or self._must_apply or len(backlog) >= GATHERED_ENTRIES_MAX:
             return False
         last_entry_bytes = len(backlog[-1].body)
         is_small = last_entry_bytes <= GATHERED_BYTES_MAX and last_entry_bytes * len(backlog) <= BACKLOG_BYTES_MAX
-        return is_small and not self.leads
+        return is_small and not self.leads  # A follower's small backlog can wait for the next tick.
 
     def _ready_in_quarantine(self) -> Effects:
         """Return the last effects of a replica whose state is wrong: answers that do not depend on the state.
@@ -485,8 +484,8 @@ class Replica:
         if self._upgrade.calls:
             self._upgrade.follow(self._now_ns, self._answer)
         if self._may_propose:
-            # A new cluster raises its version by itself. The rules differ once the log may have a client's write.
-            # It has none if all entries are applied, and none of them had a command.
+            # A new cluster raises its version by itself, under rules that change with the first client write. The log
+            # certainly has no such write if all its entries are applied, and none of them had a command.
             if not self._applier.commands_bytes and self.raft.last_index == self.ledger.applied_index:
                 self._upgrade.raise_before_first_write()
             elif self._upgrade.may_raise_late:
@@ -526,13 +525,13 @@ class Replica:
         if ready.events:
             self._leadership_transfer.follow(self.raft, self._answer)
         if backlog and not self._defers_apply:
-            # The leader waits for a follower's disk write. So a follower with entries to persist applies in the next
-            # turn. `_must_apply` allows only one such delay, or a stream of writes could put off applying forever.
+            # Applying would delay a follower's disk write, which the leader waits for. So a follower with something to
+            # persist skips this turn. `_must_apply` keeps it from skipping the next, or it might never get to apply.
             if ready.persist is None or self._must_apply or self.leads:
                 self._apply()
             self._must_apply = bool(backlog)
         if not self._may_propose:
-            # The no-op is committed (`can_serve`) and applied (no backlog): every earlier timestamp is known.
+            # Once a leader's no-op is committed (`can_serve`) and applied (no backlog), it knows all older timestamps.
             self._may_propose = self.raft.can_serve and not backlog
 
     def _apply(self) -> None:
@@ -546,7 +545,7 @@ class Replica:
             self._comparison.update()
 
     def _report_backlog(self) -> None:
-        """Tell Raft whether the backlog is long: from when it outlasts one turn's time budget until it is empty."""
+        """Tell Raft whether the backlog is long. It is long once it outlasts a turn's budget, and until it is empty."""
         was_long = self.raft.applies_backlog
         is_long = bool(self._applier.backlog) and (was_long or self._apply_ns_left <= 0)
         if is_long is not was_long:
@@ -567,9 +566,9 @@ class Replica:
         """Answer reads until the time budget is used up.
 
         A query may need several steps of `Ledger.prepare` first, for example to build an index. Until then it is
-        *unprepared*, and returns to the queue.
+        *unprepared*, and goes into `unfinished`. Those reads return to the queue at the end of this method.
         """
-        unprepared: list[ReadCall] = []
+        unfinished: list[ReadCall] = []
         unprepared_types: set[type[Query]] = set()  # types of the unprepared queries; each type gets one step per turn
         clock_ns = self.clock_ns
         for call in self._reads.take_answerable(self.ledger.applied_index):
@@ -578,12 +577,12 @@ class Replica:
                 result = self._applier.report_digest(call.index)
             elif isinstance(call, SpilledRead):  # The rows that it needed from history files have arrived.
                 if (spilled := self._reads.answer_spilled(call, self.ledger, self._now_ns, clock_ns)) is None:
-                    unprepared.append(call.call)
+                    unfinished.append(call.call)
                     self._answer_ns_left -= costs.PREPARE_NS
                     continue
                 result = spilled
             elif type(call.query) in unprepared_types:
-                unprepared.append(call)
+                unfinished.append(call)
                 continue
             elif self.ledger.prepare(call.query, self.clocks.time_ns):
                 result = self._reads.answer(call, self.ledger, self._now_ns, clock_ns)
@@ -591,21 +590,21 @@ class Replica:
                     after = LogIndex(call.query.after)
                     result = with_entries(result, after, self.raft, self._applier.digests, clock_ns)
             else:
-                unprepared.append(call)
+                unfinished.append(call)
                 unprepared_types.add(type(call.query))
                 self._answer_ns_left -= costs.PREPARE_NS
                 continue
             rest = self._finish_read(call, result)
-            # A page is built in parts, usually two. The second may follow in this loop, but later parts wait for the
-            # next call of this method.
+            # A page is built in parts, usually two. The second part is queued at once, and may follow in this loop. If
+            # `call` was itself a later part (`RestOfPage`), the next one waits for the next call of this method.
             if rest is not None and isinstance(call, RestOfPage):
-                unprepared.append(rest)
+                unfinished.append(rest)
             elif rest is not None:
                 self._reads.put_back(rest)
             if self._answer_ns_left <= 0:
                 break
         # Rotate the queue, so that a read that needs only one step is not starved by a long one.
-        for call in (*unprepared[1:], *unprepared[:1]):
+        for call in (*unfinished[1:], *unfinished[:1]):
             self._reads.put_back(call)
 
     def _finish_read(self, call: Waiter, result: Result | SpilledRead) -> ReadCall | None:

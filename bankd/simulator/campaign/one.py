@@ -2,7 +2,8 @@
 
 This implements `bankd sim --seed` and `bankd sim --plan`. A *plan* lists the nodes, faults and client calls of a
 simulated run. *Shrinking* removes as much of a plan as possible while the same invariant still breaks. A *transcript*
-is a plan saved as text. A *history* has the clients' calls and responses, for `bankd check-history`.
+is a plan saved as text. Its "from" line is a comment with the command that produced the plan. A *history* has the
+clients' calls and responses, for `bankd check-history`.
 """
 
 import json
@@ -46,9 +47,9 @@ class RunOptions:
 def run_drawn(seed: Seed, options: RunOptions) -> int:
     """Draw the plan of a seed, run it, and return the exit code.
 
-    Raises FileUnusable if a file cannot be written, and nothing was run.
+    Raises FileUnusable, before anything runs, if an output file cannot be written.
     """
-    if seed.mesh:
+    if seed.mesh:  # The seed is for the gossip simulator.
         return run(GOSSIP, GOSSIP.draw(seed), command=seed.command, origin=seed.command, options=options)
     return run(CLUSTERS, CLUSTERS.draw(seed), command=seed.command, origin=seed.command, options=options)
 
@@ -166,7 +167,7 @@ class Search(Generic[P]):
 
     def __init__(self, simulator: Simulator[P], plan: P, broken: Broken) -> None:
         self.broken = broken  # the violation of the smallest plan so far
-        self.runs = 1
+        self.runs = 1  # The run of the original plan counts, too.
         self.unfinished = ""  # why shrinking stopped early, if it did
         self._simulator = simulator
         self._shrinking = Shrinking(plan, self._breaks)
@@ -215,7 +216,7 @@ def _clear_line() -> str:
 
 
 def transcript(plan: str, broken: Broken | None, origin: str, search: Search[P] | None) -> str:
-    """A plan as text, with what it breaks and where it comes from."""
+    """Return the text of a transcript: comment lines on the violation, the origin and the shrinking, then `plan`."""
     lines = [] if broken is None else [f"# {broken.invariant}: {broken.sentence}"]
     lines.append(f"{ORIGIN_PREFIX}{origin}")
     if search is not None and search.unfinished:

@@ -2,7 +2,11 @@
 
 A history is the list of client calls that the checkers examine. Calls in different parts cannot affect each other, so
 each part is searched for a linearization on its own. A call's *names* are the things that it touches, such as accounts
-and ids. This module also compares a model bank's answer with the recorded one (`agrees`).
+and ids.
+
+The search runs the calls on a *model bank*: `Bank` for plain transfers, or `FullBank` for all rules. A model bank
+answers a batch with one `Fact` for each row, and any other write with a tuple of one `Fact`. `FullBank` may give the
+more detailed subclass `Outcome`. `agrees` compares such an `answer` with the `result` that the history has recorded.
 
 Calls belong to one part if they share an account, an id or a currency code. So do all calls that close a period or have
 a value date. Every opening is paid from the account `@opening`, which would join nearly all parts. So that account
@@ -86,7 +90,8 @@ class HistoryCall:
     def put_to(self, bank: Bank | FullBank, latest_ns: int = NEVER) -> tuple[Answer, Bank | FullBank]:
         """Run this call on a model bank, and return the answer and the resulting bank.
 
-        Before a read, holds may expire up to the log time `latest_ns`.
+        A recorded balance read may show that some holds had expired by then. The bank first expires those holds, but
+        only if they are due by the log time `latest_ns`.
         """
         if isinstance(bank, FullBank) and isinstance(self.operation, Balance) and isinstance(self.result, BalanceFound):
             bank = bank.waited_for(self.operation.account, self.result, latest_ns)
@@ -124,9 +129,11 @@ class Part:
         )
 
     def related(self, return_index: int) -> list[HistoryCall]:
-        """Return the calls that are in progress at this return and connected with it. The others can run later.
+        """Return the call `returns[return_index]`, and the concurrent calls that may have to run before it.
 
-        The calls are sorted by their returns, which is often the order in which they took effect.
+        These are the calls that are in progress when it returns, and that share a name with it, directly or through
+        each other. The other calls in progress can run later. The result is sorted by the time of return, which is
+        often the order in which the calls took effect. Calls without an answer come last.
         """
         names = set(self.returns[return_index].names)
         remaining = self._in_progress[return_index]
@@ -139,7 +146,7 @@ class Part:
 
     @cached_property
     def _in_progress(self) -> list[list[HistoryCall]]:
-        """For each return, all calls made before it that had not returned earlier, in the order of the calls."""
+        """For each call in `returns`, the calls in progress when it returns, itself included, by their start times."""
         by_call = sorted(self.calls, key=lambda call: (call.call_ns, call.number))
         current: list[HistoryCall] = []
         windows: list[list[HistoryCall]] = []
@@ -155,7 +162,7 @@ class Part:
 
 
 def is_plain(call: HistoryCall | Record) -> bool:
-    """Whether balances alone decide this call, provided that all other calls of its part are plain, too."""
+    """Whether a call shows no transaction, currency, reversal or hold. A part of such calls needs only a `Bank`."""
     operation, result = call.operation, call.result
     if type(result) is BalanceFound:
         return not (result.held or result.incoming)
@@ -167,7 +174,8 @@ def is_plain(call: HistoryCall | Record) -> bool:
 def parts_of(records: Sequence[Record], *, all_reads: bool = False) -> tuple[list[Part], int]:
     """Return the parts of a history, and the number of records that are in none.
 
-    Left out are refused calls, reads without an answer and, without `all_reads`, reads that may see older states.
+    Refused calls and reads without an answer are left out. Unless `all_reads` is set, so are reads whose mode allows a
+    stale answer.
     """
     calls = [call for number, record in enumerate(records) if (call := _call(number, record, all_reads)) is not None]
     if not all(map(is_plain, calls)):
@@ -366,7 +374,11 @@ def _fact_agrees(fact: Fact, answered: Fact, reason: Reason | None) -> bool:
 
 
 def _conflicts(fact: Fact, asked: tuple[str, str, int], differs: tuple[str, ...], fields: tuple[str, ...]) -> bool:
-    """Whether the model bank also finds an id conflict, in exactly the fields that the answer names in `differs`."""
+    """Whether the model bank also finds an id conflict, in exactly the fields that the history names in `differs`.
+
+    `asked` is the source, target and amount of this call, and `fact.asked` has those of the call that first used the
+    id. `fields` has the names of these three values.
+    """
     if isinstance(fact, Outcome):  # what is recorded may be any kind of row, so the fields are not compared
         return fact.status == ROW_ID_CONFLICT
     differing = {field for field, recorded, other in zip(fields, fact.asked, asked, strict=True) if recorded != other}

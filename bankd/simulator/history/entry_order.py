@@ -1,14 +1,18 @@
 """Find an order for the decisions of one log entry.
 
-A log entry carries many commands, and no answer shows their order. A decision is a command with its answer
-(`decisions.py`). An order is right if every decision fits the balances that the earlier decisions left. Rows of one
-batch keep their sequence. A hypothesis is a set of writes of unknown outcome that are assumed to have taken effect.
+A log entry carries many commands, and no answer shows their order. A *decision* is a command with its answer
+(`decisions.py`). An order is right if every decision fits the balances that the earlier decisions left. The history has
+one *record* for each call. So the rows of a batch share a record, and they must keep their sequence.
 
-Two things keep the search short. Every answer says whether money moved, so the balances follow from the *set* of
-decisions placed so far: each set is examined once. And a decision that moved nothing and fits now can be placed now.
+`replay.py` calls this module when the decisions of an entry do not fit in the order of the records. Throughout, `group`
+has these decisions, and `index` is the entry's log index. To *place* a decision is to append it to the order.
 
-`replay.py` calls this module when the decisions of an entry, its `group`, do not fit in the order in which the history
-lists them. To *place* a decision is to append it to the order.
+An *unknown write* is a write that got no answer, and a *hypothesis* is a set of unknown writes that are assumed to have
+taken effect. An *extension* of a hypothesis adds further unknown writes that had been sent by the time of the entry.
+
+Two things keep the search short. First, every answer says whether money moved, so the balances depend only on which
+decisions are placed, and not on their order. Each set of placed decisions is therefore examined only once. Second, a
+decision that moved no money and fits now is placed at once, because it cannot keep another one from fitting.
 """
 
 from collections import deque
@@ -23,7 +27,8 @@ from bankd.types import OPENING_ACCOUNT, AccountId
 LOOKS_MAX: Final = 50_000  # The search for one entry's order tests this many decisions, in some tens of milliseconds.
 EXTENSIONS_MAX: Final = 1_000  # A search that also inserts unknown writes tries to extend a hypothesis this often.
 
-UNKNOWN: Final = None  # All decisions on accounts with unknown writes share this key, so they form one part.
+# `independent_parts` gives this key to every decision on an account with unknown writes, so that they stay together.
+UNKNOWN: Final = None
 
 # Positions in a `Decision`, which is a tuple that begins with its source and its target.
 _STATUS: Final = 3
@@ -42,7 +47,7 @@ def fits_in_some_order(group: Sequence[Decision], index: int, hypotheses: Hypoth
 
 
 def misfits(group: Sequence[Decision], hypotheses: Hypotheses) -> list[Decision]:
-    """Decisions that do not fit in the order of the records. That is not a finding: another order may be right."""
+    """Return the decisions that do not fit in the order of the records. Another order may still be right."""
     return [
         decision for hypothesis in hypotheses.hypotheses for decision in _misfits_under(group, hypothesis, hypotheses)
     ]
@@ -63,7 +68,7 @@ def _fitting(
     """Return the hypothesis if some order fits it, or else its extensions that fit. None means the search gave up.
 
     The cheapest attempt comes first: the order of the records, then any order, and then any order with further writes
-    of unknown outcome inserted. An *extension* is the hypothesis plus such writes.
+    of unknown outcome inserted.
     """
     if next(_misfits_under(group, hypothesis, hypotheses), None) is None:
         return [hypothesis]  # nearly always the order of the records is right
@@ -74,7 +79,11 @@ def _fitting(
 
 
 class Search:
-    """A depth-first search for an order of the decisions. The set of decisions placed so far is a bit mask."""
+    """A depth-first search for an order of the decisions, under one hypothesis.
+
+    A decision's `number` is its position in `group`. `_placed` is a bit mask of the numbers that are placed so far, and
+    `_seen` has every such mask that the search has reached.
+    """
 
     def __init__(self, group: Sequence[Decision], hypotheses: Hypotheses) -> None:
         self._group = group
@@ -97,13 +106,13 @@ class Search:
             if self._placed == everything:
                 return True
             number = next(choices, None)
-            if number is not None:
+            if number is not None:  # Place this decision, and go one level deeper.
                 self._unplaced[self._group[number][_RECORD]].popleft()
                 self._place(number, 1)
                 self._seen.add(self._placed)
                 path.append((number, choices))
                 choices = self._choices()
-            elif path:
+            elif path:  # No choice is left at this level, so take back the last decision.
                 number, choices = path.pop()
                 self._unplaced[self._group[number][_RECORD]].appendleft(number)
                 self._place(number, -1)

@@ -5,8 +5,8 @@ with. A *row* is one record of the bank's history. A transaction with one leg ha
 row, and a row for each leg with the id "tx#1", "tx#2" and so on. K3 and similar ids refer to docs/reference/rules.md.
 
 The bank handles one command at a time, and has no columns, account numbers or digests. An id is decided once: a retry
-gets the first outcome, and a request with other fields is a conflict. `rules` decides requests with a new id. The bank
-keeps its old states, to check the answers of lagging nodes (`reads`).
+gets the first outcome, and a request with other fields is a conflict. `Books` (rules.py) decides requests with a new
+id. The bank keeps its old states, so that reads.py can check the answers of lagging nodes.
 """
 
 from bisect import bisect_right
@@ -100,15 +100,18 @@ class ReferenceBank:
     def __init__(self) -> None:
         self.index = LogIndex(0)  # of the last entry with commands
         self.time_ns = TimeNs(0)  # of that entry
-        self.books = Books()
+        self.books = Books()  # the current accounts, holds and currencies
+        # The recorded rows: in order, and by id.
         self.history: list[ReferenceRow] = []
         self.rows: dict[TxId, SentRow] = {}
         self.hold_rows: dict[TxId, list[ReferenceRow]] = {}  # by the id of a hold: its row, and those that changed it
         self.holds_placed = 0
         self.reversals: dict[str, list[TransferRecord]] = {}  # by the id of the transfer that they reversed
+        # Each `CreateAccount` that had a request id, with its first answer.
         self.requests: dict[TxId, tuple[CreateAccount, AccountCreated]] = {}
         self.created: set[AccountId] = set()  # the accounts that `CreateAccount` opened
         self.touched: dict[LogIndex, set[AccountId]] = {}  # the accounts that the rows and openings of each entry name
+        # The old states, by log index.
         self.accounts = {OPENING_ACCOUNT: Timeline([self.index], [Account()])}
         self.currencies = Timeline([self.index], [Currencies()])
         self.times = Timeline([self.index], [self.time_ns])
@@ -179,7 +182,10 @@ class ReferenceBank:
     def _transact(self, transaction: Transaction, caller: str, unforced: Collection[AccountId]) -> TransactionDone:
         """Decide one transaction, and record its rows, whether it takes effect or is refused.
 
-        A transaction that reuses an id records nothing. A leg's `force` does not apply to the accounts in `unforced`.
+        `Books` runs the legs, which gives each row an `Effect`. If it refuses a leg, that leg's row gets the refusal,
+        and all other rows get OTHER_LEG_REFUSED. A transaction that reuses an id is not run, and records nothing.
+
+        A leg's `force` does not apply to the accounts in `unforced`.
         """
         sent = rows_sent(transaction)
         if not self.rows.keys().isdisjoint(sent):
@@ -198,7 +204,8 @@ class ReferenceBank:
             )
             done = attrs.evolve(done, exceeded=refusal.exceeded)
         else:
-            # The header row gets an empty effect. A single leg has the transaction's id, and so replaces that entry.
+            # The header row, which has the transaction's id, gets an empty effect. A transaction with one leg has no
+            # header: its leg has that id, so the leg's effect overwrites the empty one.
             outcomes = {transaction.tx_id: Effect(), **dict(zip(leg_ids, effects, strict=True))}
             # The answer lists the amounts only if the bank, and not the client, chose one of them.
             has_open_amount = any(leg.values.keys() & {"up_to", "to_ceiling", "rest"} for leg in transaction.legs)
@@ -211,19 +218,21 @@ class ReferenceBank:
             done = attrs.evolve(done, beyond=beyond)
         for row_id, leg in sent.items():
             self._touch(leg.source, leg.target)
-            named = [name for name in (leg.source, leg.target) if name in self.books.accounts]
+            existing = [name for name in (leg.source, leg.target) if name in self.books.accounts]
             currency = leg.values.get("currency", "")
-            if leg.kind in (LegKind.UPDATE, LegKind.CHECK) and named:
+            if leg.kind in (LegKind.UPDATE, LegKind.CHECK) and existing:  # These legs name no currency themselves.
                 currency = self.books.accounts[leg.source].currency
             record = self._record_of(row_id, leg, outcomes[row_id], caller)
-            self.rows[row_id] = SentRow(record, currency, named, leg, done, ids)
+            self.rows[row_id] = SentRow(record, currency, existing, leg, done, ids)
             self._append(self.rows[row_id])
         return done
 
     def _record_of(self, row_id: TxId, leg: Leg, outcome: Effect | Declined, caller: str) -> TransferRecord:
         """Build the history row of a leg.
 
-        Only a transfer and a capture have an amount: what they moved, or what they asked for if they were refused.
+        Only the row of a transfer or a capture has an amount: what it moved, or what it asked for if it was refused.
+        The row's optional values are those of the leg, plus those that describe the outcome. Among these, "asked" keeps
+        the leg's own amount wherever the row's amount may differ from it.
         """
         values = {name: value for name, value in leg.values.items() if name != "currency"}
         kind = leg.kind
@@ -277,7 +286,7 @@ class ReferenceBank:
         An exact retry gets the first outcome again. Anything else is a conflict, which has the reason None, and names
         the first row that differs from its record.
         """
-        own_id = next(iter(sent))
+        own_id = next(iter(sent))  # The first row has the transaction's id.
         for leg_number, row_id in enumerate(sent):
             if (row := self.rows.get(row_id)) is None:
                 continue
@@ -353,7 +362,7 @@ def for_rules(leg: Leg) -> ReferenceLeg:
 
 def _detail(done: TransactionDone) -> RowDetail:
     """Convert the outcome of a one-leg transaction to the form that `TransfersDone` has for each transfer."""
-    # Give the reason only if it is more specific than the status.
+    # Give the reason only if it is more specific than the status. Otherwise the two have the same number.
     reason = done.reason if done.reason is not None and done.reason != done.reason.status.value else None
     return RowDetail(
         done.index, done.time_ns, done.available, done.differs, done.missing, done.repeated, reason, done.exceeded

@@ -120,7 +120,7 @@ class Cluster:
         self.recorder = HistoryRecorder(plan)
         self._plan = plan
         self._checkers = checkers
-        self._operator: VersionOperator | None = None  # This operator completes the upgrade.
+        self._operator: VersionOperator | None = None  # It raises the cluster version if `_repair` ends an upgrade.
         self.nodes = {
             name: Machine(
                 _config(plan, name),
@@ -159,12 +159,16 @@ class Cluster:
         self.context.queue.after(CHECK_CONNECTIONS_NS, self._check_connections)
 
     def _repair(self) -> None:
-        """Begin the progress phase: end the faults, finish an upgrade, and start the two probe clients."""
+        """Begin the progress phase: end the faults, finish an upgrade, and start the two probe clients.
+
+        An upgrade is finished only if the cluster version has been raised, or the plan asks to raise it. Every node
+        then gets the new release. If no node stays down, an operator also asks the leader to raise the version.
+        """
         plan = self._plan
         context = self.context
         context.network.calm()
-        is_raised = plan.raises_version or context.cluster_version > plan.old_version
-        completes_upgrade = plan.is_upgraded and is_raised
+        needs_new_release = plan.raises_version or context.cluster_version > plan.old_version
+        completes_upgrade = plan.is_upgraded and needs_new_release
         for name, node in self.nodes.items():
             if completes_upgrade and node.version_max < CLUSTER_VERSION_NEWEST:
                 # A node that stays down gets the new release too, because its process may restart by itself.
@@ -189,9 +193,10 @@ class Cluster:
     def _finish(self) -> None:
         """Wait for the calls in progress, let the cluster become idle, and run the final checks.
 
-        This waits up to three times for the cluster to be at rest: after the repair, again after a few heartbeats, and
-        after telling the remaining clients to give up. The first deadline, `latest_ns`, leaves time to send a snapshot
-        to a follower. Each further wait extends it by REST_NS_MIN.
+        The cluster is *at rest* when all calls have ended, and every running member has applied all committed entries.
+        This waits for that state three times: after the repair, again after a few heartbeats, and after telling the
+        remaining clients to give up. The first deadline, `latest_ns`, leaves time to send a snapshot to a follower.
+        Each further deadline is REST_NS_MIN later.
         """
         product = self._plan.product
         queue = self.context.queue

@@ -39,7 +39,7 @@ from bankd.sql.sqlalchemy.scopes import Scopes, current_caller, listening
 
 
 class _Sessions(Database[S]):
-    """What the blocking and the async adapter share: they know which session a scoped session stands for."""
+    """The base of the blocking and the async adapter. It resolves scoped sessions, and tracks open transactions."""
 
     factory_class: ClassVar[type[Any]]
     scoped_class: ClassVar[type[Any]]
@@ -53,7 +53,7 @@ class _Sessions(Database[S]):
         self._routing = Routing(checked_replicas(named_replicas, (sa.Engine, AsyncEngine), "engines"))
 
     def _patch_binds(self, session: Session) -> None:
-        """Keep a new session away from replicas, which lag, and from the pool that the application's requests use."""
+        """Make a new session use the primary, since replicas lag, and a second pool, apart from the application's."""
         replicas.read_own_writes(session, self._routing)
         pools.use_second_pool(session)
 
@@ -153,7 +153,11 @@ class AsyncDatabase(_Sessions[AsyncSession]):
 
 
 class _NotCommitted(LookupError, RuntimeError):
-    """A call came before the commit. `send` promises a LookupError for that, and Django raises a RuntimeError."""
+    """A call that needs its own transaction was made while another one was still open.
+
+    It is a LookupError because the outbox's `send` promises one for a payment that is not committed yet. It is a
+    RuntimeError because the same mistake raises one with Django.
+    """
 
 
 class _OpenTransaction(NamedTuple):
@@ -162,8 +166,9 @@ class _OpenTransaction(NamedTuple):
     caller: object  # the task or thread
 
 
-# The transactions that are open in this thread or task. A task inherits the list object of its parent. `_entered`
-# empties that list when the parent's transaction ends, so the task does not take the transaction for still open.
+# The transactions that are open in this thread or task. A task that is started inside a transaction inherits the list
+# object of its parent, and may outlive the transaction. So `_entered` empties that list when the transaction ends.
+# Otherwise the child task would still see the transaction as open.
 _open_transactions: ContextVar[Sequence[_OpenTransaction]] = ContextVar("bankd.sql", default=())
 
 
@@ -231,8 +236,9 @@ _skipping_release = WeakSet[sa.Connection]()  # A session drops its `Connection`
 def _skip_release(connection: object, cursor: object, sql: str, parameters: object, *_: object) -> tuple[str, object]:
     """Leave a savepoint of SQLite open until the transaction ends, which changes nothing that a query can see.
 
-    Python's sqlite3 sends no BEGIN before a SAVEPOINT. Releasing that savepoint would commit a payment that was added
-    to the outbox, even if the transaction rolls back later. So this turns the RELEASE into an SQL comment.
+    Python's sqlite3 sends no BEGIN before a SAVEPOINT. So the savepoint may be SQLite's outermost transaction, and then
+    its RELEASE commits. A payment that was added to the outbox would stay, even if the application rolls back later. To
+    prevent that, this listener turns the RELEASE into an SQL comment.
     """
     return ("-- " + sql if sql.startswith("RELEASE SAVEPOINT ") else sql), parameters
 

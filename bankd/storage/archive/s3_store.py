@@ -2,7 +2,7 @@
 
 Credentials, region and endpoint come from boto3's usual sources: the environment and the AWS profiles. This module does
 its own retries, because boto3 does not retry a failure in the body of a response, and never reloads a profile whose
-credentials were rotated.
+credentials were rotated. In the names here, a *key* is an AWS access key. Only boto3's `Key` is the name of an object.
 """
 
 import os
@@ -44,7 +44,8 @@ _KEY_FILES: Final = {"AWS_SHARED_CREDENTIALS_FILE": "~/.aws/credentials", "AWS_C
 class S3Store:
     """A `Store` below a prefix of a bucket.
 
-    store.py documents the methods. With `patience`, transient errors are retried for `patience.wait_s`.
+    store.py documents the methods. A request that fails with a transient error is tried TRIES times. With `patience`,
+    the retries go on until `patience.wait_s` has passed since its first failure.
     """
 
     lists_ranges = True  # S3 can start a listing at any name.
@@ -58,7 +59,7 @@ class S3Store:
         # When the client was last replaced to reload the credentials, and the hash of the AWS settings at that time.
         self._renewed_at_s = -inf
         self._settings_hash = 0
-        self._warned_at_s = -inf
+        self._warned_at_s = -inf  # when `patience.warn` was last called
         # `Patience` applies only after the first connection, so that a mistyped endpoint fails quickly.
         self._has_connected = False
         self._lock = Lock()
@@ -147,7 +148,10 @@ class S3Store:
                     raise
 
     def _keeps_trying(self, error: ArchiveUnreachable, failing_since_s: float) -> bool:
-        """Return whether `Patience` allows another retry. Concurrent requests share one warning per outage."""
+        """Return whether `Patience` allows another retry, and if so, warn of the outage.
+
+        There is no new warning if any request has already caused one since this request began to fail.
+        """
         if self._patience is None or not self._has_connected or monotonic() > failing_since_s + self._patience.wait_s:
             return False
         with self._lock:
@@ -163,6 +167,7 @@ class S3Store:
             return self._try(send, renew=True)
 
     def _try(self, send: Callable[[Any], T], *, renew: bool) -> T:
+        """Call `send` once, and translate its errors. `renew` asks for a new client that reloads the credentials."""
         try:
             answer = send(self._shared_client(renew))
         except ObjectCold:

@@ -1,9 +1,9 @@
 """Keep a second copy of the term and the vote next to the log, so that a node notices when its log has lost them.
 
-`wal/STATE` has two slots of one sector each. A write goes to the older slot, so a crash leaves the newer one. Every
-start replaces the file (files/framed_file.py) and fills one slot. This discards any write of an earlier process that is
-readable from the page cache but not on the disk, because that process was killed or its sync failed.
-All numbers are little-endian.
+`wal/STATE` has two slots of one sector each. A write goes to the older slot, so a crash leaves the newer one. An
+earlier process may have been killed, or its sync may have failed. Its last write can then be readable from the page
+cache although it is not on the disk. To discard such a write, every start replaces the whole file
+(files/framed_file.py) with a new one in which one slot is filled. All numbers are little-endian.
 
     slot   u8 edge · magic · u32 version · u64 cluster id · u64 directory id · u64 sequence · u64 boots · u64 term
            · u8 bytes of node id · u8 bytes of the vote · node id · the node voted for
@@ -13,20 +13,22 @@ All numbers are little-endian.
 The magic is "BANKVOT" and a newline, and the version is 1. The *edges*, the first and last byte of a slot, reveal a
 torn write. They are 0xAA and 0x55 in turn. A vote of 0 bytes is no vote.
 
-`sequence` counts the writes to the file from 0; even ones go to the first slot, odd ones to the second. `boots` counts
-the starts of the node, and each start draws a nonce. A directory and an older copy of it can reach the same count, but
-never with the same nonce, so a peer that has met one of them recognises the other. If a peer has seen more starts than
-the node remembers, the node continues from the peer's count. A *refilling* node, which has lost data and waits for a
-leader to resend it, remembers only its present start: the earlier ones need no comparison any more.
+`sequence` counts the writes to the file from 0; even ones go to the first slot, odd ones to the second.
+
+`boots` and the nonces let peers notice that a data directory was replaced by an older copy. `boots` counts the starts
+of the node, and each start draws a nonce. Suppose that a peer has seen start 5, and that a copy from start 4 is then
+put back. The copy's next start is also number 5, but has another nonce. If a peer has seen more starts than the node
+remembers, the node continues from the peer's count. A *refilling* node, which has lost data and waits for a leader to
+resend it, remembers only its present start: the earlier ones need no comparison any more.
 
 Rules:
-- Term and vote are written to the log first, then to the copy, and only then does the node answer. If the copy is
+- Term and vote are written to the log first, then to this file, and only then does the node answer. If the file is
   behind a sound log, a crash came between the two. If it is ahead, the log has lost something that was synced.
 - Both edges of a slot have the same value, which changes with each write to the slot; at first they are zeros. A
   complete write replaces both old edges, and a flipped bit cannot restore one. So an unreadable slot with an old edge
   is harmless: it holds an interrupted write, or one that is older than the other slot's. An unreadable slot without an
   old edge may have held the newest write.
-- `StateFound.doubt` is set in that last case. The copy can then still prove that the log lost something, but it cannot
+- `StateFound.doubt` is set in that last case. The file can then still prove that the log lost something, but it cannot
   supply the term and vote for a new log.
 
 Limits: if a disk reports a write that it never made, that is noticed one write later. If both slots are lost, `boots`
@@ -198,7 +200,7 @@ def inspect_state(data: bytes, path: Path) -> StateFound:
 
 
 def find_lost_vote(logged: HardState, stored: StateFound) -> str | None:
-    """Check that the log has not lost a term or a vote that the copy has.
+    """Check that the log has not lost a term or a vote that the STATE file has.
 
     Return None if it has not, and otherwise a description of what was expected.
     """

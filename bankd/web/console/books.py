@@ -34,7 +34,7 @@ from bankd.web.places import REPORTS
 
 LINES_PER_PAGE: Final = 50
 
-# The report lines that also include accounts of other sections than the one in their name.
+# The sections of the chart that each of these report lines adds up. Any other line covers only the class of its name.
 _SECTIONS: Final = {
     EARNINGS: (INCOME, EXPENSES),
     NET_INCOME: (INCOME, EXPENSES),
@@ -76,7 +76,10 @@ async def _read_totals(visit: Visit) -> tuple[Sequence[BalanceSum], Mapping[str,
 
 
 async def turnover(visit: Visit) -> Values:
-    """Return the sums of the selected accounts for each currency, and one page of the accounts' own lines."""
+    """Return the sums of the selected accounts for each currency, and one page of the accounts' own lines.
+
+    `prefix` and the query parameters of `_selection` select the accounts, and `currency` filters them further.
+    """
     days = Days.of(visit)
     code = visit.text("currency")
     groups, group = await _selection(visit)
@@ -205,10 +208,13 @@ async def _chart(visit: Visit) -> Chart:
 async def _selection(visit: Visit) -> tuple[Mapping[str, Sequence[str]] | None, str | None]:
     """Return the arguments `groups` and `group` for the client's `turnover`.
 
-    The query parameter `class` selects the accounts of one class. `below` also selects those of its subclasses.
+    `groups` maps names to account patterns, and `group` names the group whose accounts are listed. They follow from the
+    query parameters `class` and `below`:
 
-    `groups` maps names to account patterns, and `group` names the group whose accounts are listed. The group "" has the
-    accounts that match no pattern. `(None, None)` selects all accounts.
+    - Without either, the result is `(None, None)`, which selects all accounts.
+    - The name UNMAPPED selects the group "", which has the accounts that match no pattern.
+    - `class` with a class of the chart selects exactly that class.
+    - Any other name, as in `below=Income`, selects the class with its subclasses, or the sections in `_SECTIONS`.
     """
     name = visit.text("class") or visit.text("below")
     if not name:
@@ -218,8 +224,9 @@ async def _selection(visit: Visit) -> tuple[Mapping[str, Sequence[str]] | None, 
         return groups, ""
     if visit.text("class") and name in groups:
         return groups, name
-    # Merge the selected classes into one group. The other patterns must stay, as "others": the most specific pattern
-    # decides an account's group, so without them a broad pattern would take accounts of other classes.
+    # Merge the selected classes into one group, and all other classes into the group "others". Their patterns are still
+    # needed, because the most specific pattern decides an account's group. If `fee:*` is selected and `fee:tax` belongs
+    # to another class, then leaving out `fee:tax` would put that account into the selection.
     prefixes = tuple(f"{section}:" for section in _SECTIONS.get(name, (name,)))
     merged: dict[str, list[str]] = {name: [], "others": []}
     for class_name, patterns in groups.items():

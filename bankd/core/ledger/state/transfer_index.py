@@ -3,18 +3,18 @@
 A *row* is the sequence number of a recorded transfer. `Transfers` (transfers.py) uses this index to detect retries, and
 to look up transfers. To *forget* a row is to evict it from memory, once a history file on disk has it.
 
-The row of each id is in one of 64 dicts, the *shards*, because a single dict would stall the node when it grows.
+An id is found in one of two ways. A large batch of ascending ids is usually searched by bisection (`SortedRuns`). Every
+other id is a key in one of 64 dicts, the *shards*, because a single dict would stall the node when it grows.
 CPython copies a dict that is full, which took 0.4 s at 2.8 million ids and 0.8 s at 5.6 million: longer than an
 election timeout, and on every node at the same log index. Choosing the dict takes 0.2 us an id. The choice depends on
 the process (PYTHONHASHSEED), but no answer depends on the choice.
 
-The ids of a large batch are in no dict if they ascend: `SortedRuns` finds them.
+The ids by row are the list `ids`, so that a snapshot can copy a range of them. The id of a row is `ids[row - base]`.
+The rows before `first` are forgotten. Cutting the front off the list is slow, so the forgotten rows from `base` to
+`first` keep their positions for a while, with the empty id.
 
-The ids by row are a list, so that a snapshot can copy a range of them.
-
-Invariant: the first id since the bank began has row 0, the next new one row 1, and so on. `ids[row - base]` is the id
-of a row. The ids before `first` are forgotten: history files have them. A row of the kind `expire` has the empty id,
-which is in no dict.
+Invariant: the first id since the bank began has row 0, the next new one row 1, and so on. A row of the kind `expire`
+has the empty id, which is in no dict.
 """
 
 from bisect import bisect_left, bisect_right
@@ -118,6 +118,7 @@ class TransferIndex:
         self._runs = SortedRuns()
 
     def __len__(self) -> int:
+        """Return the number of rows since the bank began, including the forgotten ones."""
         return self.base + len(self.ids)
 
     def find(self, tx_id: TxId) -> int | None:
@@ -155,7 +156,7 @@ class TransferIndex:
             return add_some(self.add, tx_ids, [self._find_in_run(id_) is None for id_ in tx_ids])
         if tx_ids and (greatest := max(tx_ids)) > self._greatest:
             self._greatest = greatest
-        first = self.base + len(self.ids)
+        first = self.base + len(self.ids)  # the first row of this batch, which is unrelated to `self.first`
         shards = self._shards
         rows = range(first, first + len(tx_ids))
         # Assume that all ids are new. For a known id, `setdefault` returns its earlier row instead of the offered one.
@@ -205,8 +206,11 @@ class TransferIndex:
     def forget(self, end: int) -> int:
         """Forget the ids before row `end`.
 
-        Return how many values the caller must delete from the front of its columns, to keep them aligned with `ids`.
-        That is 0 until at least half can go, because each deletion shifts all remaining values.
+        The ids are deleted from the shards and blanked in `ids`. The front of `ids` is cut off only once at least half
+        of the list is forgotten, because cutting shifts all remaining values.
+
+        Return how many values were cut off, which may be 0. The caller must delete as many from the front of its own
+        columns, to keep them aligned with `ids`.
         """
         shards, base = self._shards, self.base
         for rows in self._runs.forget(self.first, end):

@@ -57,8 +57,8 @@ class NodeRecord:
     """The record of one node, across all its restarts.
 
     A node that lost data still counts as a holder of the entries that it had before, because its acknowledgements were
-    true then, and a commit may depend on them. While it is being refilled, the current content of its disk does
-    not count.
+    true then, and a commit may depend on them. `lost` keeps those earlier contents of its disk. While the node is being
+    refilled, the current content does not count.
 
     Invariant: `log` is `durable` with the writes in progress applied to it.
     Invariant: `covered_index` never falls, unless the plan replaces the disk by an older copy.
@@ -67,10 +67,14 @@ class NodeRecord:
     name: NodeId
     log: Log
     durable: Log  # the log as far as the disk has confirmed it
+
+    # Its process
     running: bool = False
     version_max: int = CLUSTER_VERSION_FIRST  # the newest cluster version that its release supports
     directory_id: DirectoryId = DirectoryId(0)
     started_ns: int = 0  # when its last process started
+
+    # Its Raft state
     state: HardState = attrs.field(factory=HardState)  # the last hard state that it wrote
     durable_state: HardState = attrs.field(factory=HardState)
     writes: deque[Persist] = attrs.field(factory=deque)  # in progress, oldest first
@@ -81,15 +85,19 @@ class NodeRecord:
     led: Term = Term(0)  # the last term that this process led
     # On a leader: the index of the newest configuration in its log that the checkers have already seen.
     configuration_index: LogIndex = LogIndex(0)
+
+    # Its snapshots
     snapshots: tuple[SnapshotRef, ...] = ()  # durable, the newest first: the two that a node must keep
     sendable: set[SnapshotRef] = attrs.field(factory=set)  # all snapshots that were durable while this process ran
     covered_index: LogIndex = LogIndex(0)  # two snapshots covered the log up to here, so it may be deleted
-    refilling: bool = False  # its current or last process does not count towards a quorum
+
+    # Its refill, its history files, and the data that it has lost
+    refilling: bool = False  # its current or last process waits for a refill, and so counts towards no quorum
     copied: bool = False  # it is refilling because its directory may be an older copy
     refilled: bool = False  # it reported that a leader has refilled it
     read_history_file: Callable[[str], bytes | None] = lambda name: None  # returns a file's durable bytes
     history_files: set[HistoryFile] = attrs.field(factory=set)  # the files that it relies on
-    lost: tuple[DiskContent, ...] = ()  # its disk before each loss of data since it last counted towards a quorum
+    lost: tuple[DiskContent, ...] = ()  # what its disk held before each loss of data, until it has recovered
 
     @property
     def content(self) -> DiskContent:
@@ -165,9 +173,9 @@ class ClusterRecord:
         ]
 
     def reach(self, content: DiskContent) -> int:
-        """Return the index up to which a disk holds the chain without a gap. Every node has the first entry."""
+        """Return the index up to which a disk holds the chain without a gap."""
         log = content.log
-        covered = max(content.covered_index, 1)
+        covered = max(content.covered_index, 1)  # Every node has the first entry, even without a snapshot.
         if log.base_index > covered:  # There is a gap between the snapshot and the log.
             return covered
         indexes = range(covered, min(log.last_index, len(self.chain)) + 1)
@@ -179,7 +187,7 @@ class ClusterRecord:
         return covered + max(matching_count - 1, 0)  # The count includes the entry at `covered` itself.
 
     def is_tampered(self, name: NodeId, *kinds: type[Rot | OlderCopy | Wipe], since_ns: int = 0) -> bool:
-        """Whether the plan has changed this disk in one of these ways.
+        """Whether a fault of one of these `kinds` has hit the node's disk between `since_ns` and now.
 
         If so, missing data is not a bug of the node.
         """

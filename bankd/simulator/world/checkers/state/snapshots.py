@@ -13,8 +13,8 @@ A state that a node restores, at a start or from the leader, must match the refe
 ledger) at that index.
 
 The two newest snapshots must be found again at every start, unless newer ones replaced them, or the fault `Rot` flipped
-bits. The index of the older one is the node's `covered_index`. The log in memory may drop only entries up to there, or
-those that an installed snapshot replaces. `disks` checks the log on disk.
+bits. The index of the older of the two is the node's `covered_index`. The log in memory may drop only entries up to
+there, or those that an installed snapshot replaces. consensus/disks.py checks the log on disk.
 """
 
 from collections.abc import Sequence
@@ -37,7 +37,7 @@ IndexAndTerm = tuple[LogIndex, Term]  # the index and term of a snapshot's last 
 
 
 class Snapshots:
-    """The checker. The simulator calls its public methods when a node has done what their names say."""
+    """The checker of snapshots. `Checkers` calls its public methods when a node starts, and after a node's turns."""
 
     def __init__(self, cluster: ClusterRecord, bank: Bank, states: States, history: HistoryFiles) -> None:
         self._history = history
@@ -53,7 +53,7 @@ class Snapshots:
     # Starts
 
     def process_started(self, node: NodeRecord, found: StartupState) -> None:
-        """A process listed its snapshots, and restored one of them."""
+        """Check the snapshots that a starting process has found on its disk, and make them the node's record."""
         if self._cluster.is_replaced(node):  # A fault has wiped its directory, or put an older copy in its place.
             node.snapshots, node.covered_index = (), found.recovered.base_index
         else:
@@ -115,9 +115,10 @@ class Snapshots:
     def _accept_unreported(self, node: NodeRecord, reported_index: LogIndex) -> None:
         """Allow for a snapshot that is already durable but not yet reported.
 
-        A node may write its own snapshot and receive the leader's at the same time. If both reach the disk before
-        either is reported, the first report already counts both in its covered index, `reported_index`. That index is
-        then ahead of the one that this checker has recorded, `node.covered_index`.
+        A node may write its own snapshot and receive the leader's at the same time, say at the indexes 10 and 20. If
+        both reach the disk before either is reported, the first report already has the covered index 10. That is
+        `reported_index`. This checker has seen only one of the two snapshots, so `node.covered_index` is still lower,
+        and must catch up to avoid a false violation.
         """
         for index, term in sorted(self._begun[node.name] - self._durable[node.name]):
             if index == reported_index and reported_index > node.covered_index:
@@ -146,7 +147,7 @@ class Snapshots:
             self._history.listed(node, ledger.spilled.files)
 
     def requested(self, node: NodeRecord, effects: Effects) -> None:
-        """A node makes a snapshot, or stores a part of the leader's."""
+        """Record the snapshots that a node begins to write or to receive in this turn, and check those it writes."""
         if effects.snapshot_due is not None:
             self._check_due(node, effects.snapshot_due)
             self._record_begun(node.name, (effects.snapshot_due.index, effects.snapshot_due.term))
@@ -154,7 +155,10 @@ class Snapshots:
             self._record_begun(node.name, _index_and_term(received.snapshot))
 
     def _record_begun(self, node: NodeId, last_entry: IndexAndTerm) -> None:
-        """Record that a node has begun a snapshot. It may have had the same one before, until that was damaged."""
+        """Record that a node has begun a snapshot.
+
+        The node may be replacing a damaged snapshot with the same index and term, which then stops counting as durable.
+        """
         if last_entry not in self._begun[node]:
             self._begun[node].add(last_entry)
             self._durable[node].discard(last_entry)
