@@ -16,11 +16,18 @@ last client write (`Point.last_write`). There are three sources of evidence, the
    it has the last one. The archive identifies that write by a hash, its `Stamp`.
 3. The shipper's notes (notes.py), which say where the bank last shipped or when it was restored.
 
-A *rewind* is a restore to a named earlier moment, which discards later writes on purpose. A *generation* is the range
-of log indexes between two restores. `keep` is the command `bankctl backup keep`, which resolves a fork.
+`row_of` answers the main question with a `Row`, which names the rule that has decided. evidence.py does the reads.
+tests/shipper/test_tables.py has a scenario for each `Row`, and for each case in `_fits`.
 
-A `Row` names the rule that has answered the main question. evidence.py does the reads. tests/shipper/test_tables.py has
-a scenario for each `Row`, and for each case in `_fits`.
+Further terms:
+
+- To *ship* is to upload to the archive. The bank's *own* timeline is the one to which it may ship its next entries.
+- A restore takes its data from this archive, from another archive, or from a backup *file*. Only a restore from this
+  archive leaves a `restore_note`, which says where the timelines ended then.
+- A *rewind* is a restore to a named earlier moment, which discards later writes on purpose.
+- A *generation* is the range of log indexes between two restores. Each restore raises it, and it is 0 before the first.
+- A *fork* is an archive with several heads. The operator resolves it with `keep`, the command `bankctl backup keep`,
+  which marks the other timelines as *replaced*.
 """
 
 from collections.abc import Iterable
@@ -109,9 +116,9 @@ class ArchiveComparison:
     def passes_over(self, timeline: Timeline) -> bool:
         """Return whether a newly restored bank ignores this timeline, because it has no base to restore from.
 
-        The timeline's bank accepted writes before its first base was stored, so `bank.backup.wait` has confirmed none
-        of them. If that bank has died, the base never arrives. Counting the timeline as a head would then make every
-        restored folder look outdated.
+        Suppose that bank A ships some writes, and dies before its first base is stored. No restore can bring these
+        writes back, and `bank.backup.wait` has confirmed none of them. If A's timeline counted as a head, every bank
+        that is restored afterwards would look outdated.
         """
         return (
             self.restore_note is not None and self.own_or_former is None and self.restore_note.could_not_give(timeline)
@@ -124,12 +131,15 @@ class ArchiveComparison:
     def row_of(self, head: Timeline) -> Row:
         """Return the rule that decides whether the bank has all writes of a head.
 
-        The first question is whether the head is part of the bank's own history. If it is not, the bank lacks its
-        writes, unless the bank was just restored and the restore explains the difference. The restore's note decides
-        that, or without a note the times do.
+        The first of these steps that applies decides:
 
-        If damage hides the head's last write, finding the head's stamp in the bank is enough for a "yes". If that stamp
-        gives no evidence, a "no" becomes NO_STAMP (unknown).
+        1. Damage hides the head's last write, and the bank has the newest stamp that is left. That counts as yes.
+        2. The head is part of the bank's own history (`_row_by_history`), and its stamp does not contradict that.
+        3. The bank was never restored, or has a timeline already. Then it lacks writes of the head.
+        4. The bank was just restored, and the restore may have given up the head's writes on purpose. The restore's
+           note decides that. Without a note, `_row_by_time` does.
+
+        If damage hides the head's last write and the stamp gives no evidence, a "no" becomes NO_STAMP (unknown).
         """
         has_stamp = self.recorded.get(head.number)  # None means unknown
         lacks_stamp = has_stamp is False
@@ -138,9 +148,7 @@ class ArchiveComparison:
             return Row.HAS_STAMP
         if not lacks_stamp and (row := self._row_by_history(head)) is not None:
             return row
-        # The head is not in the bank's history. Only a bank that was just restored may still be excused: one that has
-        # no timeline yet, and a generation above 0.
-        if self.own_or_former is not None or not self.generation:
+        if self.own_or_former is not None or not self.generation:  # step 3; the other two branches are step 4
             row = Row.LACKS_STAMP if lacks_stamp else Row.OTHER_HISTORY
         elif self.restore_note is not None:
             is_accounted_for = self.restore_note.accounts_for(head, self.next_number, lacks_write=lacks_stamp)
@@ -157,8 +165,8 @@ class ArchiveComparison:
         The head is part of that history if it ends with the bank's last write (SAME_WRITES). It also is if it is the
         bank's own timeline, an earlier one that the own timeline continues, or that of an idle copy (OWN_HISTORY).
 
-        But `own` may be only a guess. If that timeline has grown beyond the checkpoint, and nothing proves that the
-        bank has those writes, the result is NO_STAMP (unknown) instead of OWN_HISTORY.
+        But the own timeline may be only a guess (see `_fits`). If it has grown beyond `checkpoint`, and nothing proves
+        that the bank has the further writes, the result is NO_STAMP (unknown) instead of OWN_HISTORY.
         """
         own = self.own
         archived = self._newest_archived
@@ -179,7 +187,9 @@ class ArchiveComparison:
     def _row_by_time(self, head: Timeline) -> Row:
         """Return the rule for a bank that has never seen this archive, as after a restore from a file.
 
-        Such a restore gives up the writes that were archived before it (`restored_point.seen_ns`), but no later ones.
+        Such a restore gives up the writes that were archived up to the time `restored_point.seen_ns`, but no later
+        ones. So the bank may lack a head's last write if that write is older than this time (BACK_TO_FILE), and must
+        not lack it otherwise (SINCE_RESTORE). Another restore or a later `keep` overrules the restore altogether.
         """
         restored = self.restored_point
         end = head.end
@@ -189,11 +199,12 @@ class ArchiveComparison:
             return Row.SINCE_RESTORE  # That restore or `keep` may have given up a write that this bank has.
         if self.is_proven(head):
             return Row.HAS_STAMP
-        last_write_ns = end.write_seen_ns or end.time_ns
+        last_write_ns = end.write_seen_ns or end.time_ns  # If the write's time is not known, take that of the end.
         if restored is None or last_write_ns <= restored.seen_ns:
             return Row.BACK_TO_FILE
-        # The head ends after the restore, but perhaps only with a restart or an expiry. To be sure of a client write,
-        # we need the time of that write, or the digest of the last restored write.
+        # The head has grown since the restore, but perhaps only by a restart or an expiry. Two things prove that a
+        # client has written: a recorded time of the head's last write, or an exact digest of the last restored write,
+        # which `is_proven` has just found to differ from the head's.
         has_exact_digest = bool(restored.write_digest)  # Only a restore from another archive knows it.
         return Row.SINCE_RESTORE if end.write_seen_ns or has_exact_digest else Row.NO_STAMP
 
@@ -245,7 +256,11 @@ class ArchiveComparison:
 
     @property
     def successor(self) -> Timeline | None:
-        """The head of a bank that was restored from this one and has taken over. None if this bank still has a head."""
+        """The timeline of a bank that was restored from this one and has taken over, or None.
+
+        This bank has been taken over if it has shipped before, and every head whose writes it has belongs to a later
+        restore. The result is the newest of these heads.
+        """
         fitting = list(filter(self.has_all, self.heads))
         if self._noted_timeline is None or not fitting:
             return None
@@ -262,8 +277,9 @@ class ArchiveComparison:
     def own(self) -> Timeline | None:
         """The timeline that the bank may continue.
 
-        This is the timeline in the shipper's notes if that still fits, or else the best one that fits. If another
-        shipper of the same bank has continued it with later timelines, it is the last of those.
+        A timeline *fits* if the bank may have had the state at its end. The choice begins with the timeline in the
+        shipper's notes if that fits, or else with the best one that fits. If another shipper of the same bank has
+        continued that timeline with later ones, the last of them is chosen.
         """
         fitting = list(filter(self._fits, self.timelines))
         own = self._noted_timeline if self._noted_timeline in fitting else self._best_of(fitting)
@@ -272,7 +288,8 @@ class ArchiveComparison:
         for later in fitting:
             if self._continues(later, own):
                 own = later
-        # A copy may have shipped this bank's next write to another timeline. Continuing `own` would then make a fork.
+        # A stamped write beyond the end of `own` is a write of this bank that a copy has shipped to another timeline.
+        # Shipping it to `own` as well would make a fork.
         return None if any(write.index > own.end.index for write in self.stamped) else own
 
     @property
@@ -284,16 +301,19 @@ class ArchiveComparison:
         """Return whether the bank may have had the state at a timeline's end. The first case that applies decides.
 
         From case 4 on, the log proves nothing: the bank has forgotten its digest, or damage hides that of the timeline.
+        The answer is then a guess, mostly from `checkpoint`, the bank's last state according to its notes.
 
         | no. | situation                                           | answer                                       |
         |-----|-----------------------------------------------------|----------------------------------------------|
         | 1   | a restore lies between the bank and the timeline    | no                                           |
         | 2   | the bank's log differs at the end                   | no                                           |
         | 3   | the bank's log has the end                          | yes                                          |
-        | 4   | the bank has no checkpoint, or damage hides the end | yes, unless it began with another file       |
+        | 4   | the bank has no checkpoint, or damage hides the end | yes, unless `_is_from_other_file`            |
         | 5   | the end has the last write of the checkpoint        | yes                                          |
         | 6   | the end has further writes                          | if the bank has written since the checkpoint |
-        | 7   | the end lies before the checkpoint                  | if the bank left it there: objects are lost  |
+        | 7   | the end lies before the checkpoint                  | if the bank last shipped to this timeline    |
+
+        In case 7, the archive has lost the timeline's last objects.
         """
         relation = self.relations[timeline.number]
         checkpoint = self.checkpoint
@@ -313,8 +333,9 @@ class ArchiveComparison:
     def _is_from_other_file(self, timeline: Timeline) -> bool:
         """Return whether a timeline has no write since its restore, and came from another backup file than this bank.
 
-        The stamp cannot show this. A newer file contains all writes of an older one, so the bank may have the stamp,
-        too.
+        Suppose that the timeline's bank was restored from Monday's file, and this bank from Tuesday's. This bank has
+        all of Monday's writes, so it has the timeline's stamp, although it never had the timeline's state. Only the
+        states at which the two began tell them apart.
         """
         restored = self.restored_point
         end = timeline.end
@@ -327,7 +348,10 @@ class ArchiveComparison:
         return is_idle_since_restore and not has_same_file
 
     def _best_of(self, fitting: list[Timeline]) -> Timeline | None:
-        """Prefer proof to a guess, a kept timeline to a replaced one, and then the longest."""
+        """Choose among the timelines that reach the checkpoint.
+
+        Prefer one whose end the bank's log proves, then one that is not replaced, and then the longest.
+        """
         index_min = 0 if self.checkpoint is None else self.checkpoint.index
         return max(
             (timeline for timeline in fitting if timeline.end.index >= index_min),
@@ -386,9 +410,10 @@ class ArchiveComparison:
             return False
         own = self.own
         if own is None and self.is_proven(self.timelines[-1]):
-            own = self.timelines[-1]
+            own = self.timelines[-1]  # It is not the bank's own timeline, but the bank has all its writes.
         if own is None:
-            return True
+            return True  # The bank has shipped here, yet no timeline matches it.
+        # A timeline that began after the one in the notes shows that the archive is not an older copy.
         return own.number <= self.left_at.timeline and own.end.index < self.left_at.end.index
 
     @cached_property
@@ -442,13 +467,16 @@ class ArchiveComparison:
     def may_give_way(self) -> bool:
         """Whether a new restore may take the place of this folder, which was not allowed to open.
 
+        It may not if the folder has an unshipped write, if `keep` has overruled the folder, or if the folder was
+        restored from a file and has not shipped yet.
+
         The caller must also check that the archive still has the folder's writes (`descent.can_restore`).
         """
         is_overruled = self.verdict is Verdict.REPLACED or (self.has_keep_since_restore and self.left_at is None)
         is_new_from_file = self.restore_note is None and self.left_at is None  # An operator chose that file on purpose.
-        # If `may_open` is true, the archive has nothing against this folder. The folder was then refused only because
-        # its own note says that it has been replaced. An archive that does not show the replacement is older than the
-        # note, so a restore from that archive must not take the folder's place.
+        # `may_open` can be true here if the folder was refused only because a note in it says that it was replaced.
+        # The archive does not show that replacement, so the archive is older than the note. A restore from such an
+        # archive must not take the folder's place either.
         return not (self._has_unshipped_write or is_overruled or is_new_from_file or self.may_open)
 
     @property
@@ -458,7 +486,10 @@ class ArchiveComparison:
 
     @property
     def _is_still_in_its_source(self) -> bool:
-        """Whether the bank has only its restored writes, and the archive has not lost them since."""
+        """Whether the bank has only its restored writes, and the timeline that they came from still has them.
+
+        That timeline must be sound, and reach at least as far as it did at the restore (`restore.ends`).
+        """
         restore, source = self.restore_note, self.restored_from
         if restore is None or source is None or restore.last_write != self.now.last_write:
             return False

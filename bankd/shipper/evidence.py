@@ -2,11 +2,13 @@
 
 For example, if a bank's folder was replaced by last week's copy, the archive has writes that the bank lacks. To detect
 that, `compare` reads where each *timeline* (a gapless history in the archive) ends, and asks the bank whether it has
-had that state. It also reads the shipper's local *notes*, such as `left_at`, the position where it last stopped.
+had that state. It also reads the local *notes* of the *shipper*, the process that uploads to the archive. They include
+`left_at`, the timeline and the state at which the shipper last stopped.
 
 A `Point` is the state after one log entry. Its `digest` is the ledger's running hash, and `last_write` is the digest
 after the last client write. Nodes forget old digests, but can recompute a write's *stamp*, a hash of its index, time
-and id.
+and id. A `LogPage` is the bank's response to `read_log(index)`. It has the digest at that index (`digest_before`), and
+the bank's current `digest` and `last_write`.
 
 Usually only a few timelines are read, however many there are: the two newest, the one that the bank last shipped to or
 was restored from, and those named in the archive's *marks*: FORKS (rival timelines) and CHOICE (an operator's pick).
@@ -36,8 +38,10 @@ def compare(source: LogSource, catalog: Catalog, notes: Notes, last_seen: Point 
 
     1. Read the relevant timelines, and find out whether the bank was restored from this archive.
     2. Ask the bank whether it has had the state at `left_at`, and the state at the end of each timeline.
-    3. Read the bank's current state, and find out whether a client has written since the newest known state.
+    3. Take the newest state that the bank is known to have had. Then read the bank's current state, and find out
+       whether a client has written between the two.
     """
+    # Step 1
     left_at = notes.position()
     page = yield from io_step(partial(source.read_log, NO_ENTRIES))  # This page has only the bank's current state.
     timelines, marks = yield from _read_timelines(
@@ -45,8 +49,9 @@ def compare(source: LogSource, catalog: Catalog, notes: Notes, last_seen: Point 
     )
     yield from io_step(partial(notes.find_restore, origin_times(timelines)))
     restored_from = yield from _read_restored_from(catalog, timelines, left_at, notes.restore_note)
-    # The checkpoint is the bank's last state according to the notes: where the shipper stopped, or else the restored
-    # state. There is no checkpoint if the bank's log contradicts where the shipper stopped.
+
+    # Step 2. The *checkpoint* is the bank's last state according to the notes: where the shipper stopped, or else the
+    # restored state. There is no checkpoint if the bank's log contradicts where the shipper stopped.
     if left_at is None:
         checkpoint = None if notes.restore_note is None else notes.restore_note.start
     else:
@@ -55,19 +60,24 @@ def compare(source: LogSource, catalog: Catalog, notes: Notes, last_seen: Point 
     relations, has_last_write = {}, {}
     for timeline in timelines:
         relations[timeline.number], has_last_write[timeline.number] = yield from _relate(source, timeline.end)
-    # Collect the states that the bank is known to have had, and take the newest as `known`. If no client has written
-    # since `known`, the current state `now` gets the same `last_write`, so that both compare as the same history.
-    own_digests = page.digest, page.last_write
+
+    # Step 3. The bank has had the end of a timeline if its log says so, or if that end has one of its current digests.
+    current_digests = page.digest, page.last_write
     ends_in_history = [
-        one.end for one in timelines if relations[one.number] in HAD_STATE or one.end.digest in own_digests
+        one.end for one in timelines if relations[one.number] in HAD_STATE or one.end.digest in current_digests
     ]
+    # A matching stamp proves less: only that the bank has had the state right after the timeline's last write.
+    # `may_be_the_bank` leaves out timelines that no longer count, such as those that an operator has discarded.
     proven_by_stamp = [one for one in timelines if one.may_be_the_bank and has_last_write[one.number]]
     stamped = [*_after_last_writes(proven_by_stamp)]
-    covered = yield from _last_covered(source, notes)
-    known = furthest([*ends_in_history, *stamped, checkpoint, last_seen, covered])
+    last_reported = yield from _last_reported(source, notes)
+    known = furthest([*ends_in_history, *stamped, checkpoint, last_seen, last_reported])
     now, _ = yield from newest_since(source, known, write_index=page.write_index)
+
+    # An archive that lacks the timeline of `left_at` is an older copy of the one that the shipper wrote to. The
+    # checkpoint says nothing about what such a copy contains.
     if left_at is not None and all(timeline.number != left_at.timeline for timeline in timelines):
-        checkpoint = None  # The notes say nothing about an older copy of the archive, which lacks their timeline.
+        checkpoint = None
     return ArchiveComparison(
         timelines=timelines,
         relations=relations,
@@ -90,11 +100,13 @@ def newest_since(
 ) -> Work[tuple[Point, LogPage]]:
     """Return the bank's current state, and the page that reported it.
 
-    `known` is an earlier state of the bank. If no client has written since, the result keeps its `last_write`, so that
-    both compare as the same history. `asked_ns` is the time of this call by the shipper's clock.
+    `known` is an earlier state of the bank. If no client has written since, the result takes over `known.last_write`,
+    so that both states compare as the same history. To find that out, this reads the log after `known`.
 
-    `write_index` is the log index of a write that the bank is known to have. If that write comes after `known`, the
-    bank was not idle. The request then passes NO_ENTRIES, which asks only for the current state and downloads no log.
+    `write_index` is the log index of a write that the bank is known to have, or 0. If that write comes after `known`,
+    the log is not needed. The request then passes NO_ENTRIES, which asks only for the current state.
+
+    `asked_ns` is the time of this call by the shipper's clock, and becomes the result's `seen_ns`.
     """
     after = NO_ENTRIES if known is None or write_index > known.index else known.index
     page = yield from io_step(partial(source.read_log, after))
@@ -103,7 +115,12 @@ def newest_since(
 
 
 def _is_idle_since(known: Point, page: LogPage) -> bool:
-    """Return whether no client has written since `known`. This reads no entries, so it works after log compaction."""
+    """Return whether no client has written since `known`. This reads no entries, so it works after log compaction.
+
+    The bank is idle if `known` is its current state, or the state right after its last write. It is also idle if its
+    last write is no later than `known`, and its log does not contradict `known`. A `page.write_index` of 0 means that
+    the node does not say where its last write is.
+    """
     if known.digest in (page.digest, page.last_write):
         return True
     return 0 < page.write_index <= known.index and relation_of(known, page) is not Relation.DIFFERS
@@ -116,11 +133,11 @@ def _after_last_writes(timelines: list[Timeline]) -> Iterator[Point]:
             yield attrs.evolve(end, index=end.stamp.index, digest=end.stamp.digest, write_digest=end.last_write)
 
 
-def _last_covered(source: LogSource, notes: Notes) -> Work[Point | None]:
-    """Return the state in the folder's last report of progress, if the bank has or had that state.
+def _last_reported(source: LogSource, notes: Notes) -> Work[Point | None]:
+    """Return the state that the shipper's last progress report names, if the bank has or had that state.
 
-    An idle copy of a bank ships nothing, so its noted position gets stale. Its progress report is still updated, and
-    links a more recent digest to the same `last_write`.
+    A copy of a bank that takes no writes ships nothing. So `left_at` never advances, and the nodes eventually forget
+    its digest. The shipper still updates its progress report, which has a recent digest with the same `last_write`.
     """
     progress = notes.progress()
     covered = None if progress is None else progress.covered
@@ -133,13 +150,15 @@ def _last_covered(source: LogSource, notes: Notes) -> Work[Point | None]:
 def _read_timelines(
     catalog: Catalog, left_at: Position | None, restore: RestoreNote | None, generation: int
 ) -> Work[tuple[list[Timeline], Marks]]:
+    """Read the marks, the timelines that the module's docstring lists, and then those of `_further_numbers`."""
     numbers, marks = yield from together(catalog.numbers(), catalog.marks())
     wanted = {*numbers[-2:], *marks.numbers}
     if left_at is not None:
         wanted.add(left_at.timeline)
-    # The timeline that the bank was restored from may be a rival whose shipper died before it could update FORKS.
     elif restore is not None:
+        # The timeline that the bank was restored from may be a rival whose shipper died before it could update FORKS.
         wanted.add(restore.source)
+    # `may_stop_at_hole` is faster, but can miss a lost log object. With `left_at`, the shipper notices that itself.
     read = partial(catalog.timeline, may_stop_at_hole=left_at is not None)
     timelines: list[Timeline] = yield from together(*[read(number) for number in numbers if number in wanted])
     further = _further_numbers(timelines, generation) - wanted
@@ -150,10 +169,11 @@ def _read_timelines(
 def _read_restored_from(
     catalog: Catalog, timelines: list[Timeline], left_at: Position | None, restore: RestoreNote | None
 ) -> Work[Timeline | None]:
-    """Return the timeline that the bank was restored from, if it was read already or the bank's own has no base.
+    """Return the timeline that the bank was restored from. Return None if there is none, or if it is not worth a read.
 
-    A *base* is a snapshot in the archive. If a restored bank was killed before it had uploaded one, the writes that it
-    was restored with are archived only in the timeline that it came from.
+    Usually it is taken from `timelines`. An extra read is made in one case: the timeline that the bank last shipped to
+    has no *base* (snapshot), because the bank was killed before it had uploaded one. The restored writes are then
+    archived only in the timeline that they came from.
     """
     if restore is None:
         return None
@@ -167,8 +187,11 @@ def _read_restored_from(
 def _relate(source: LogSource, point: Point) -> Work[tuple[Relation, bool | None]]:
     """Return how the bank's log relates to `point`, and whether the stamp shows that the bank has its last write.
 
-    The digests at `point` are compared first. Only if they do not show that the bank has had that state is the point's
-    stamp checked. The second value is None if the stamp was not checked, or is inconclusive.
+    First compare the digests at `point`. If they match, or if the point has no stamp, that is the result. Otherwise
+    look for the stamped write in the bank: by the digest after that write, or by the stamp's hash if that digest is not
+    known. A bank that lacks the write DIFFERS.
+
+    The second value is None if the stamp was not checked, or is inconclusive.
     """
     relation = relation_of(point, (yield from io_step(partial(source.read_log, point.index))))
     if (stamp := point.stamp) is None or relation in HAD_STATE:
@@ -195,7 +218,7 @@ def _further_numbers(timelines: list[Timeline], generation: int) -> set[int]:
 
     The `origin` of the newest timeline lists the earlier timelines. If the origin is lost, they must all be read.
     Otherwise it is enough to read the last timeline of the bank's own `generation`, which is the part of the log
-    between two restores. That timeline may be far back if other copies of the bank were restored since.
+    between two restores. That timeline may be an old one, if other copies of the bank were restored since.
     """
     if not timelines:
         return set()

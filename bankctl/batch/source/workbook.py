@@ -12,9 +12,11 @@ So a sheet has the same checks, ids and results as its rows in CSV. A cell count
 Hidden rows and merged cells are refused, so that nothing the sender cannot see is paid or silently skipped. A total row
 is refused, too. Only `bankctl reconcile`, which pays nothing, leaves out the total row of a table, with a warning.
 
-Older releases read some cells differently: 0.3.0 kept escapes such as _x000D_, and up to 0.4.0 a date in a
-locale-specific format was a plain number. A `Cell` keeps these old values as `escaped` and `plain`, so that rows which
-were sent with them are not paid again.
+A row's id may be computed from its cells. So a row that an older release has sent could be paid again under a new id,
+if this release reads it differently. To let the caller find such rows, the conversion keeps the old readings:
+
+- bankctl 0.3.0 left escapes such as _x000D_ in a text (`Cell.escaped`), and paid the total row of a table.
+- Up to 0.4.0, a date in a locale-specific format was read as a plain number (`Cell.plain`).
 
 Limits: those of `xlsx_parts`, and `_csv_bytes_max`.
 """
@@ -169,14 +171,15 @@ class _Converter:
         self.has_whole_amounts = False  # some amount other than 0 is shown without decimals
         self.shows_decimals = False  # some amount is shown with decimals, which implies major units
         self.signs: dict[int, str] = {}  # by row, the currency sign that the format of its amount shows
-        self.rows_in_0_3_0: dict[int, RowIn030] = {}
-        self.cell_faults: dict[int, str] = {}  # by row; for `reconcile`, which decides itself whether they matter
-        self.format_faults: dict[int, Fault] = {}  # by row, for cells in a locale-specific format
+        # The next three are by row, too. Their faults do not stop the conversion: the caller decides if they matter.
+        self.rows_in_0_3_0: dict[int, RowIn030] = {}  # the rows that 0.3.0 read differently, and may have sent
+        self.cell_faults: dict[int, str] = {}  # the faults of an external statement
+        self.format_faults: dict[int, Fault] = {}  # the faults of cells that 0.4.0 accepted as plain numbers
         self._bytes_max = _csv_bytes_max(source)
         self._bytes_outside_csv = 0  # the size of old readings and of refused cells, which `_bytes_max` limits, too
         self._sheet = sheet
         self._naming = source.naming
-        self._mark = source.mark or "."
+        self._mark = source.mark or "."  # the decimal mark
         self._layout = layout
         self._warn = warn
         self._faults: list[Fault] = []
@@ -186,8 +189,8 @@ class _Converter:
         self._width = len(header.keys)
         known = {column: key for column, key in enumerate(header.keys, 1) if key in layout.columns}
         self._used_columns = {column: key for column, key in known.items() if key not in source.naming.ignored}
-        # This includes ignored columns, because the file may have been sent with them before. It excludes amounts,
-        # because 0.3.0 refused an amount with an escape.
+        # The columns in which 0.3.0 may have sent an escape. An ignored column counts, because an earlier run may not
+        # have ignored it. An amount does not, because 0.3.0 refused an amount with an escape.
         self._may_be_escaped = {column for column, key in known.items() if key not in layout.amounts}
         self._totals = Totals(sheet, self._used_columns)
 
@@ -206,11 +209,13 @@ class _Converter:
         return content
 
     def _convert_row(self, row: Row) -> Texts:
-        """Return the texts of a row, and record its faults.
+        """Return the texts of a row, and record its faults. The cases are, in this order:
 
-        A data row with faults becomes an empty line. Its faults go to `_faults`, or to `rows_in_0_3_0` if that release
-        may have sent the row. An external statement differs in two ways: the total row of a table is left out, and a
-        visible row with faults keeps the raw text of its cells.
+        1. The header, and the titles above it, are copied as text.
+        2. In an external statement, the total row of a table is left out, and a visible row with faults keeps the raw
+           text of its cells.
+        3. Any other row is converted, or becomes an empty line if it has faults. These go to `rows_in_0_3_0` if that
+           release may have sent the row, and otherwise to `_faults`.
         """
         if row.number <= self._header_line:
             return _headings(row, self._naming)
@@ -228,7 +233,11 @@ class _Converter:
         return {} if faults else texts
 
     def _keep_row_of_0_3_0(self, row: Row, faults: Sequence[Fault], *, is_total: bool) -> bool:
-        """Keep the row as bankctl 0.3.0 read it, if it may have sent the row in that way. Return whether it is kept."""
+        """Add a row to `rows_in_0_3_0` if bankctl 0.3.0 read it differently, and accepted it. Return whether it did.
+
+        That release read a row differently if it has an escape, or is a total row. `faults` are those of today's
+        reading.
+        """
         escaped = {
             column: attrs.evolve(cell, value=cell.escaped)
             for column, cell in row.cells.items()
@@ -273,8 +282,8 @@ class _Converter:
                     else:
                         faults.append(fault)
             else:
-                # The column is not used now. But an older release may have sent it, and computed the ids of the rows
-                # from its plain numbers.
+                # This run does not use the column. But an older release may have used it, and computed the row's id
+                # from the cell. So write the value as that release read it.
                 texts[column] = _one_line((cell.plain or cell).value)
         if unnamed:
             message = f"cell {row.name_of(unnamed[0])} has a value, and its column has no name"
@@ -371,7 +380,10 @@ def _one_line(value: object) -> str:
 
 
 def _encode_csv(rows: Iterable[tuple[int, Mapping[int, str]]], width: int, bytes_max: int) -> bytes:
-    """Return CSV in which each row stands in the line with its number, and has at least `width` cells."""
+    """Encode pairs of a row number and its texts as CSV, with semicolons and with at least `width` cells in a row.
+
+    Row n becomes line n, so that faults have the sheet's row numbers. Missing and empty rows become empty lines.
+    """
     lines = BytesIO()
     line = 1
     for number, texts in rows:

@@ -118,7 +118,11 @@ def journal(context: CommandContext, **given: Any) -> Exit:
 def _report(
     context: CommandContext, read: ReadReport, flags: Flags, span: Period, currency: str | None, compare: bool
 ) -> Exit:
-    """Print the report in `currency`, or else one for each currency with a nonzero amount, all at one log index."""
+    """Print a balance sheet or an income statement. `read` is the function of bankd/books that computes it.
+
+    Without --currency, the report in the default currency is read first. Its totals name the other currencies, whose
+    reports are then read at the same log index. Reports with only zeros are left out, unless no other is left.
+    """
     chart = flags.load_chart()
 
     def fetch_report(code: str, at_index: int | None) -> Report:
@@ -170,10 +174,12 @@ def _as_text(report: Report) -> str:
         return (title + padding + columns).rstrip() + "\n"
 
     def body() -> Iterator[str]:
-        result = next(line for line in reversed(report.lines) if line.kind == "total")
+        result = next(line for line in reversed(report.lines) if line.kind == "total")  # the last total
         for number, (line, title, figures) in enumerate(zip(report.lines, titles, cells, strict=True)):
-            above = report.lines[number - 1]
-            if number and line.depth == above.depth == 0 and line.name != above.name:  # a section has ended
+            above = report.lines[number - 1]  # not used for the first line
+            # A section, such as Assets, begins and ends with a line of depth 0 that has the section's name. So two
+            # adjacent lines of depth 0 with different names need an empty line between them.
+            if number and line.depth == above.depth == 0 and line.name != above.name:
                 yield "\n"
             elif line.kind == "total":
                 yield text_line("", ["-" * amount_width] * len(figures))

@@ -49,8 +49,8 @@ class PaymentState(StrEnum):
 class Payment:
     """A transaction as a person sees it: one line, with one amount in minor units and one state.
 
-    In the list of an account or a prefix, a line is a view of those accounts. Its `legs` and `holds` are theirs, and
-    its state, `refunded` and texts come from these. `transaction` always has all legs.
+    In the list of an account or a prefix, a line shows only the part of those accounts. `legs` and `holds` have their
+    legs and holds, and the state, `refunded` and the texts follow from that part. `transaction` always has all legs.
 
     With an `account`, `amount` has a sign: it is what the account got, less what it paid. Otherwise it is the total of
     the whole payment, in which money that is passed on counts once. If alice pays a shop 100, of which the shop pays a
@@ -59,10 +59,13 @@ class Payment:
     For an open hold, `amount` is what is still held. For a refused payment or an ended hold, it is what would have
     moved. So add up only the payments that have `moved`. A refund is a payment of its own, and changes no `amount`.
 
-    `refunded` is what has gone back to accounts that paid the money or passed all of it on, in the line's `currency`.
-    What returns to an account that kept money does not count, such as a fee that a shop gets back, unless a refund has
-    named that account as its `payer`. It is at most the total that the line's legs charged. The state is "refunded"
-    once each of these legs is reversed in full. Until then it is "partly refunded" if `refunded` is more than 0.
+    `refunded` is what has gone back to the payers, in the line's `currency`, and is at most the total that the line's
+    legs charged. In the example above, money that returns to alice counts. The fee that returns to the shop does not,
+    because the shop got more than it paid. Money that returns to such an account counts only if the refund has named
+    the account as its `payer`. An account that passed on all it got counts as a payer.
+
+    The state is "refunded" once every leg that charged money is reversed in full. Until then it is "partly refunded" if
+    `refunded` is more than 0.
 
     A transaction that both pays and places holds has two lines. The line of the holds has the id of the first hold,
     such as "rental-1#2". Both have the same `transaction` and `holds`.
@@ -71,9 +74,10 @@ class Payment:
     currency. `counterparty` is the other account with which they exchanged the most, and is empty if the money stayed
     among them. In a list of the whole bank, `counterparty` is the account that got the most.
 
-    `memo`, `reference` and `labels` are those of the legs that the amount comes from. The transaction's own text comes
-    first if one of these legs has it, or if they are all its legs. A capture without a text shows that of its hold, and
-    a refund that of its payment. `value_date` is that of these legs if they agree, and else that of the transaction.
+    `memo`, `reference` and `labels` come from the legs that make up `amount`. The transaction's own text is preferred
+    in two cases: one of these legs has that text, or the transaction has no other legs. A capture without a text shows
+    the text of its hold, and a refund shows that of its payment. `value_date` is the value date of the same legs if
+    they agree, and otherwise that of the transaction.
     """
 
     tx_id: str

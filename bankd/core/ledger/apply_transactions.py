@@ -11,11 +11,19 @@ For each transaction, the first rule that applies decides:
 3. A leg is refused (`rules`): the legs before it are undone, and all rows are recorded as refused.
 4. Otherwise all rows are recorded as having taken effect.
 
-Whether an id is new depends on no rule, and the answer to a retry never changes. So consecutive transactions are done
-in four passes: add the new ids, decide the new transactions, record all their rows together, and answer.
+A transaction is *new* in cases 3 and 4. The code calls the others *retries*, even if they end in an id conflict.
 
-The passes work on columns. A fast path accepts most transactions directly in the columns (`transaction_fast_path`). Any
-other transaction is converted to one `_NewRow` per row for the rules, and the result is written back to the columns.
+A new transaction uses up its ids whether or not it is refused. So the new ones can be told from the retries before any
+leg has run, and consecutive transactions are applied together, in four passes:
+
+- Add the ids of the new transactions to the index of ids.
+- Decide the new transactions, in order.
+- Record all their rows at once.
+- Answer every transaction, the retries included.
+
+The passes keep the rows in columns, with one list for each field. A fast path accepts most transactions directly in the
+columns (transaction_fast_path.py). Any other transaction is converted to one `_NewRow` per row, `Rules` decides its
+legs, and the result is written back to the columns.
 
 A transaction begins and ends within one call of `Ledger.apply`. That is why no read and no snapshot can show half of
 it (M5).
@@ -83,7 +91,10 @@ class _NewRow:
 
 
 class _Moment(NamedTuple):
-    """The state right after a transaction. Its answer is made later, and must not depend on later transactions."""
+    """The state right after one transaction.
+
+    Answers are built only after all transactions are recorded. With this, an answer ignores the later transactions.
+    """
 
     rows: int  # the length of the history; later rows did not exist yet
     default_code: str  # the code of the default currency, which a later transaction may set
@@ -159,7 +170,7 @@ class _Applier:
         self._is_new = is_new or [True] * len(sent.tx_ids)
         # The command that each new transaction came in.
         self._commands = [command for command in commands for _ in command.transactions.tx_ids]
-        if is_new is not None:
+        if is_new is not None:  # Leave the retries out of `_commands` and `_rows`. Only `_sent` keeps them.
             sent = in_columns(list(compress(sent, is_new)))
             self._commands = list(compress(self._commands, is_new))
         self._rows = NewRows(recorder, sent, [command.caller for command in self._commands])
@@ -196,7 +207,7 @@ class _Applier:
     # Deciding
 
     def _decide_all(self) -> dict[int, _Moment]:
-        """Decide the new transactions. Return the `_Moment` of each retry and refusal, by its index in `_sent`."""
+        """Decide the new transactions. Return the `_Moment` of each retry and each refusal, by its `position`."""
         fast_path = FastPath(self._recorder, self._rows)
         moments = {}
         position = 0  # counts all transactions, retries included
@@ -210,7 +221,7 @@ class _Applier:
                 retries_before = position - decided
                 for at in needing_rules:
                     if not self._decide(at):
-                        moments[retries_before + at] = self._moment(at + 1)
+                        moments[retries_before + at] = self._moment(decided=at + 1)  # This includes its own rows.
                 decided += count
             else:
                 moments |= dict.fromkeys(range(position, position + count), self._moment(decided))
@@ -244,6 +255,9 @@ class _Applier:
 
         Each rule returns a reason, a figure, and values to add to the row. If the reason is OK, the figure is the
         amount that moved. Otherwise it is the amount that the refusal reports.
+
+        A leg whose value date is in a closed period is refused, but only if it breaks no other rule (K46). So the leg
+        runs first, and `_refuse` undoes it afterwards.
         """
         leg = row.leg
         numbers = self._accounts.numbers
@@ -257,7 +271,7 @@ class _Applier:
             )
         else:
             reason, figure, new_values = self._run_other(row, tx_id, command)
-        if is_dated_back and reason is _OK:  # this rule is the last one (K46); `_refuse` undoes what the leg did
+        if is_dated_back and reason is _OK:
             reason, figure = Reason.PERIOD_CLOSED, 0
         elif new_values:
             row.values.update(new_values)
@@ -290,12 +304,12 @@ class _Applier:
             values["asked"] = row.leg.amount
             if row.amount == 0 and row.leg.kind is _TRANSFER:
                 values["kind"] = LegKind.EMPTY
-        # A row gets "held" if it changed a hold. A `beyond_hold` capture that changed none only names its hold, and is
-        # not linked to it (K63).
+        # A capture with `beyond_hold` may take nothing from a hold, and its row then has no value "held". Readers take
+        # every row with "hold" for a change of that hold, so this row stores the id as "named_hold" instead (K63).
         if "beyond_hold" in values and "held" not in values:
             values["named_hold"] = values.pop("hold")
-        # Only now is it certain which code the default currency has: a leg that gave it one may have been undone.
-        # Rows do not store the default currency's code, so `stored` returns "" for it.
+        # Rows do not store the default currency's code, for which `stored` returns "". That code is certain only now,
+        # because a leg of this transaction may have set it, and may have been undone since.
         is_default = "currency" in values and not self._accounts.currencies.stored(values["currency"])
         if is_default and row.leg.kind is not LegKind.CURRENCY:
             del values["currency"]
@@ -332,7 +346,10 @@ class _Applier:
             rows.kinds[offset] = row.values.get("kind", _TRANSFER)
 
     def _new_original(self, offset: int) -> Original | None:
-        """Return a new row as the original of a reversal, or None if it is undecided or cannot be reversed."""
+        """Look up a row that a leg wants to reverse, and that is among the new rows, which are not recorded yet.
+
+        `Reversals` calls this. Return None if the row is not decided yet, or cannot be reversed.
+        """
         if offset >= self._current_start + len(self._current_rows):
             return None
         if offset >= self._current_start:  # It is an earlier leg of this transaction, and not in the columns yet.
@@ -404,10 +421,11 @@ class _Applier:
         records = list[TransferRecord]()
         for leg_number, (tx_id, sent) in enumerate(zip(transaction.row_ids, _rows_of(transaction), strict=True)):
             row = transfers.find_row(tx_id)
-            if row is None or row >= moment.rows:
+            if row is None or row >= moment.rows:  # This id was still free when the transaction had its turn.
                 continue
             record = transfers.record_at(row)
-            if len(records) < leg_number:  # The transaction's id is free, but the id of this leg is taken.
+            # If an earlier id was skipped, the transaction's own id is free, but the id of this leg is taken (case 2).
+            if len(records) < leg_number:
                 differs: tuple[str, ...] = ("client_tx_id",)
             else:
                 differs = differing_fields(

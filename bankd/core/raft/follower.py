@@ -7,11 +7,11 @@ about the disk and leave immediately.
 A correct leader never sends other terms for committed entries, entries out of order, or a commit index beyond what
 this node has acknowledged. Such a message shows a bug or a broken disk: the leader's, or this node's if its disk
 lost the end of the log (`AcknowledgedEntriesLost`). A peer must not be able to end this process, so the message is
-ignored and reported (`MessageIgnored`). Entries up to the commit index are never compared, so no message can truncate
-them.
+ignored and reported (`MessageIgnored`). An append is merged into the log only if all its entries come after the commit
+index, so no message can truncate committed entries.
 
-`state.refill` is set while this node recovers entries that its disk has lost. It counts in no quorum until its log
-reaches the *barrier*, an index that the leader sends in a heartbeat (refill.py).
+`state.refill` is set while this node recovers entries that its disk has lost. The node then counts in no quorum until
+its log reaches the *barrier*, an index that the leader sends in a heartbeat (refill.py).
 
 A follower lacks *room* if it is short of disk space or memory (`State.takes_commands` is false). It then ignores
 snapshots and appends, as it does while its disk is stalled. It still answers heartbeats. So it counts in the quorum for

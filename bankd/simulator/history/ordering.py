@@ -4,6 +4,9 @@ The linearizability checker (`proposal.py`) calls this heuristic search, and ver
 to order are `Effect`s: what one call wrote or read. Effects are numbered by the time at which they are `due`, that is,
 by which they must have happened. A set of effects is a bit mask of these numbers.
 
+A *write* is an effect that changes balances. A *read* is an effect whose answer reports a balance, which includes a
+refusal that says how much was available. Other answers, such as "no such account", only restrict the balances.
+
 Only a few sets of concurrent writes add up to the balance that a read returned. `readings.py` lists these sets, each
 with a *cost* that says how unlikely it is. The search then works as follows:
 
@@ -13,8 +16,8 @@ with a *cost* that says how unlikely it is. The search then works as follows:
 - If effects wait for each other in a cycle, one read in the cycle must pick another set. The search tries the cheapest
   alternative first, and prefers a state of the search (a `Plan`) that has placed many effects.
 
-For example, read A picks only write X, and read B picks only write Y, all concurrent on one account. That requires the
-order X, A, Y, B, X, which is a cycle. So A or B must pick again.
+For example, the reads A and B and the writes X and Y are concurrent on one account. A picks only X, so it must come
+after X and before Y. B picks only Y, so it must come after Y and before X. That is a cycle, so A or B must pick again.
 
 This is conflict-based search, which plans the paths of many robots: Sharon and others, "Conflict-based search for
 optimal multi-agent pathfinding" (2015).
@@ -81,11 +84,12 @@ class Ordering:
 
     effects: Sequence[Effect]  # indexed by `Effect.number`
     steps_left: int  # the remaining work budget
-    # By read number: the sets of writes that the read can pick, as (cost, bit mask), the cheapest first. A refusal
-    # counts as a read here if it reports the balance.
+    # By read number: the sets of writes that the read can pick, as (cost, bit mask), the cheapest first. Every read has
+    # an item here, so `effect.number in self.write_sets` tests whether an effect is a read.
     write_sets: dict[int, list[tuple[float, int]]] = attrs.field(factory=dict)
     overlapping: dict[int, int] = attrs.field(factory=dict)  # by read number: the bit mask of its concurrent writes
-    # By write number: the concurrent reads and refusals on the write's accounts.
+    # By write number: the concurrent effects that depend on one of the write's accounts without changing it. These are
+    # reads, and answers without a balance.
     readers: dict[int, list[Effect]] = attrs.field(factory=lambda: defaultdict(list))
     writes: dict[AccountId, list[int]] = attrs.field(factory=dict)  # the numbers of each account's writes, ascending
 
@@ -94,15 +98,17 @@ class Ordering:
         ordering = cls(in_order(effects), steps_max)
         for account, account_effects in accounts_of(ordering.effects).items():
             ordering.writes[account] = [effect.number for effect in account_effects if account in effect.changes]
-            for effect, in_progress, moved in overlaps(account, account_effects):
-                if effect.seen is not None:  # Its answer reports a balance.
+            # `overlaps` yields each effect that leaves this account unchanged, with the concurrent writes to the
+            # account, and the net amount of the writes that had returned before the effect was called.
+            for effect, concurrent_writes, earlier_amount in overlaps(account, account_effects):
+                if effect.seen is not None:  # It is a read.
                     seen_account, _ = effect.seen
-                    if seen_account != account:
+                    if seen_account != account:  # A refusal names two accounts, but reports the balance of only one.
                         continue
-                    reading = reading_of(effect, account, in_progress, moved)
+                    reading = reading_of(effect, account, concurrent_writes, earlier_amount)
                     ordering.write_sets[effect.number] = reading.write_sets()
                     ordering.overlapping[effect.number] = reading.overlapping
-                for write in in_progress:
+                for write in concurrent_writes:
                     ordering.readers[write.number].append(effect)
         return ordering
 
@@ -126,7 +132,11 @@ class Ordering:
         return None
 
     def _place_effects(self, plan: Plan) -> list[Effect] | None:
-        """Add effects to the plan. Return a cycle of effects that wait for each other, or None once all are placed."""
+        """Add effects to the plan. Return a cycle of effects that wait for each other, or None once all are placed.
+
+        Each pass takes `first`, the unplaced effect that is due first. It places all that `first` waits for, depth
+        first, and then `first` itself. All of these get the time at which `first` is due.
+        """
         while (number := plan.first_unplaced) < len(self.effects):
             first = self.effects[number]
             waiting = [first]  # a stack, in which each effect waits for the next one
@@ -149,9 +159,13 @@ class Ordering:
     def _waits_for(self, waiting: Sequence[Effect], plan: Plan, first: Effect) -> Effect | None:
         """Return an effect that must precede the last one in `waiting`, or None if that one can be placed now.
 
-        `first` is the earliest effect that is not placed. An effect that was called after `first` was due waits for
-        `first`. Otherwise a read waits for the writes that it picked. Any other effect waits for the reads that must
-        not see it, and then for a write that gives the accounts the balances that its outcome needs.
+        `first` is the unplaced effect that is due first. The rules are tried in this order:
+
+        1. An effect that was called after `first` was due waits for `first`.
+        2. A read waits for the writes that it picked, and for nothing else.
+        3. A write waits for the concurrent reads that did not pick it. It also lets a concurrent answer without a
+           balance go first, if that answer can be placed right now.
+        4. If the present balances do not give an effect its outcome, it waits for a write that moves them that way.
         """
         effect = waiting[-1]
         if effect.called > first.due and effect is not first:
@@ -159,15 +173,14 @@ class Ordering:
         if effect.number in self.write_sets:
             missing = self._picked(effect, plan) & ~plan.placed
             return self.effects[_lowest_set_bit(missing)] if missing else None
-        for read in self._held_back_by(effect, plan):
-            # An answer without a balance has no pick. It goes before the write only if it can be placed right now.
+        for read in self._readers_before(effect, plan):
             if read.number in self.write_sets or (read.called <= first.due and self._needed_change(read, plan) is None):
                 return read
         needed_change = self._needed_change(effect, plan)
         return None if needed_change is None else self._enabling_write(*needed_change, waiting, plan, first)
 
-    def _held_back_by(self, write: Effect, plan: Plan) -> Iterator[Effect]:
-        """Yield the unplaced reads and refusals that overlap this write, and have not picked it."""
+    def _readers_before(self, write: Effect, plan: Plan) -> Iterator[Effect]:
+        """Yield the effects that may have to precede this write: its unplaced `readers` that have not picked it."""
         if not write.changes:
             return
         for read in self.readers.get(write.number, ()):
@@ -180,7 +193,8 @@ class Ordering:
     ) -> Effect:
         """Return an unplaced write that moves the account's balance in the direction of `sign`.
 
-        Prefer a write that no read holds back. If there is none at all, return `waiting[0]`, which closes a cycle.
+        Prefer a write that need not wait for a read. If no write helps, return `waiting[0]`. The caller then sees a
+        cycle through all of `waiting`, so that any read among them may pick again.
         """
         writes = self.writes.get(account, [])
         begin = bisect_left(writes, first.number)
@@ -188,7 +202,7 @@ class Ordering:
         for write in [self.effects[number] for number in writes[begin : begin + CANDIDATES_MAX]]:
             fits = write.called <= first.due and write.changes[account] * sign >= 0
             if fits and not (plan.placed >> write.number) & 1 and write not in waiting:
-                if not any(read.number in self.write_sets for read in self._held_back_by(write, plan)):
+                if not any(read.number in self.write_sets for read in self._readers_before(write, plan)):
                     return write
                 candidate = candidate or write
         return candidate or waiting[0]
@@ -199,7 +213,8 @@ class Ordering:
         Otherwise return the account that is in the way, and whether its balance must _RISE or _FALL. An account that
         must be opened first gets _RISE, and an account that must not exist gets _FALL.
         """
-        # Each row of a batch sees the rows before it, so a batch is applied to a copy.
+        # An effect has one row for each of its transfers. An opening is a row that pays from OPENING_ACCOUNT. Each row
+        # of a batch sees the rows before it, so a batch is applied to a copy.
         balances = plan.balances if len(effect.rows) == 1 else dict(plan.balances)
         for source_id, target_id, amount, status, available in effect.rows:
             source, target = balances.get(source_id), balances.get(target_id)
@@ -207,7 +222,7 @@ class Ordering:
                 # The call found no such account, or opened it. So the account must not exist yet.
                 if target is not None:
                     return target_id, _FALL
-            elif source_id == OPENING_ACCOUNT:
+            elif source_id == OPENING_ACCOUNT:  # The opening was refused.
                 if status == ACCOUNT_EXISTED and target is None:
                     return target_id, _RISE
                 continue
@@ -216,6 +231,7 @@ class Ordering:
                     return (source_id if source is None else target_id), _RISE
                 continue
             elif status == TransferStatus.COMMITTED_INSUFFICIENT_FUNDS:
+                # The source must have too little, and exactly the balance that the refusal reports, if it reports one.
                 if source >= amount or available not in (None, source):
                     refusal_saw_more = available is not None and available > source
                     return source_id, (_RISE if refusal_saw_more else _FALL)
@@ -239,8 +255,8 @@ class Ordering:
             picked_cost, picked = write_sets[pick]
             # The read waits for the next effect in the cycle, and the previous effect waits for the read.
             awaited_bit = 1 << cycle[(position + 1) % len(cycle)].number
-            waiter_bit = 1 << cycle[position - 1].number
-            waiter_bit &= self.overlapping[read.number] & ~picked  # 0 unless it is a write that the read could add
+            unpicked_writes = self.overlapping[read.number] & ~picked
+            waiter_bit = (1 << cycle[position - 1].number) & unpicked_writes  # 0 if the read cannot pick that effect
             for other_pick in range(pick + 1, len(write_sets)):
                 cost, alternative = write_sets[other_pick]
                 # The cycle breaks if the read drops the write that it waits for, or picks the write that waits for it.

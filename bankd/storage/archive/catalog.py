@@ -47,8 +47,8 @@ T = TypeVar("T")
 
 # `_follow_log` makes one request per log object. After this many it gives up, and the caller lists the log instead.
 FOLLOWED_OBJECTS_MAX: Final = 1000
-# A quick survey reads this many of the newest timelines, and those that the marks name. It can miss an upload to an
-# older timeline that was still in flight while all of these began. A full survey finds that upload.
+# A quick survey reads this many of the newest timelines, and those that the marks name. It misses an upload to an older
+# timeline if that upload was delayed until this many newer timelines had begun. A full survey finds such an upload.
 RECENT_TIMELINES: Final = 4
 
 _OUR_NAMES: Final = (objects.BANK, objects.PROBE, objects.FORKS, objects.CHOICE, objects.FILES, objects.TIMELINES)
@@ -263,9 +263,9 @@ class Catalog:
         A shipper writes the log, then a base, then CURRENT. This method reads them in the opposite order, so that a
         concurrent shipper cannot make an object seem to be missing.
 
-        Listing a long log is slow in a folder store. With `may_stop_at_hole`, the end is found by following the log
-        objects from CURRENT instead, which silently stops at a missing object. Pass it only if the caller knows how far
-        it has shipped, and so would notice that loss itself.
+        Listing a long log is slow if the store is a folder. With `may_stop_at_hole`, the end is found without a
+        listing, by going from one log object to the next, beginning at CURRENT. That search takes a missing object for
+        the end of the log. So pass the flag only if the caller knows how far it has shipped, and would notice the loss.
         """
         damages: list[str] = []
         origin, current = yield from together(
@@ -277,8 +277,9 @@ class Catalog:
             self._start(number, bases, origin, damages), self._last_object(number, current, damages, may_stop_at_hole)
         )
 
-        # `stored` is how far the log objects really reach. `claimed` is how far the newest base and CURRENT say that
-        # the log had come. If the claim is ahead, log objects have been lost.
+        # `stored` has the points that the log really reaches: the end of its last object, and its start. `claimed` has
+        # those that it once reached, according to the newest base and to CURRENT. If a claimed point is ahead, log
+        # objects have been lost. A point that is known only from an object's name has UNKNOWN_DIGEST.
         stored = [Point(last_object, UNKNOWN_DIGEST) if summary is None else summary.end]
         stored += [] if origin is None else [origin.start]
         claimed = [Point(index, UNKNOWN_DIGEST) for index in bases[-1:]] + ([] if current is None else [current.end])
@@ -312,8 +313,8 @@ class Catalog:
                 known = [*known, previous.end]
         time_ns = max(point.time_ns for point in [*known, start or end])
         last_intact = max([point for point in known if point.digest], key=_point_order, default=end)
-        # Unless `end` directly follows the intact point, the entries in between may have newer writes. Then use
-        # `earlier_stamp`, which identifies the same write, but does not claim that it is the last one.
+        # Entries between the intact point and `end` may have newer writes. If there are such entries, use
+        # `earlier_stamp`. It identifies the intact point's last write, too, but does not claim that no write follows.
         stamp = last_intact.stamp if last_intact.index + 1 == end.index else last_intact.earlier_stamp
         return attrs.evolve(end, time_ns=time_ns, stamp=stamp, write_seen_ns=last_intact.write_seen_ns)
 
@@ -332,6 +333,7 @@ class Catalog:
         range of names, `_follow_log` is tried first. Its result counts only if it reaches the end that CURRENT records.
         """
         if may_stop_at_hole and current is not None and not self.store.lists_ranges:
+            # If CURRENT names no log object yet, the first one begins right after the end that CURRENT records.
             last = yield from _catch_damage(self._follow_log(number, current.last_object or current.end.index + 1), [])
             if last is not None and last.end.index >= current.end.index:
                 return last.before.index + 1, last
@@ -357,8 +359,9 @@ class Catalog:
     def _start(self, number: int, bases: list[int], origin: Origin | None, damages: list[str]) -> Work[Point | None]:
         """Return the earliest point that can be restored: that of the oldest base with a valid header.
 
-        A base's header has the time of its last write. After a restore, that time is earlier than the start of the
-        timeline, and the bank had other states in between. So the returned time is never before the timeline began.
+        A base's header has the time of its last write. Suppose that a bank is restored on Friday to its state of
+        Monday. Its first base then says Monday, but the bank had other states from Monday to Friday, which this
+        timeline cannot restore. So the returned time is never before the timeline began.
         """
         began_ns = 0 if origin is None else origin.start.time_ns
         for index in bases:

@@ -1,17 +1,18 @@
 """Suggest a call that would work, for the error message of a refused refund.
 
 For example, an order has paid a seller and a fee account. A refund with only an amount does not say which of them pays
-it back, so the advice is to add `pro_rata=True`.
+it back, so the advice is to add `pro_rata=True`, which makes each leg return its share.
 
-Each suggestion is first planned against the recorded transaction. If it would also refund other payers, the advice
-names them. The exception is an amount without a `payer`: only the caller knows who should get it, so the advice asks
-for a payer, and checks only the total that is left.
+A `Refund` holds the arguments of `reverse_transaction`. Its `payer` names the accounts that get the amount back. Its
+`party` is the account or prefix whose legs it selects, or WHOLE_BANK for all legs. `select` returns these legs as a
+`Part`, and a `Plan` says how much of each leg goes back. A *charge* is a leg that moved money and is not a refund.
+
+Each suggestion is first planned against the recorded transaction, to see that it works. If it would also refund other
+payers, the advice names them. An amount without a `payer` is not planned, because only the caller knows who should get
+it. The advice then asks for a payer, and checks only that the amount is still left to refund.
 
 A payer may also receive money in the same transaction, such as a *top-up* of its wallet. The error PRICE_UNCLEAR means
 that such money cannot be separated from the *price* that the payer has paid (price.py).
-
-A `Refund` holds the arguments of `reverse_transaction`. Its `party` is the account or prefix whose legs it selects, or
-WHOLE_BANK for all legs. A *charge* is a leg that moved money and is not itself a refund.
 """
 
 from collections.abc import Mapping, Sequence
@@ -41,7 +42,10 @@ ACCOUNTS_TRIED_MAX: Final = 50  # Each try reads all legs, of which there may be
 
 @attrs.frozen
 class Adviser:
-    """Advises on a refund of `original` that was called with `given`. A subclass may word calls in its own way."""
+    """Advises on a refund of the transaction `original`. `given` has the arguments that the caller passed.
+
+    The advice suggests calls of the Python client. bankctl and the web API override the methods under "The wording".
+    """
 
     original: Transaction
     given: Refund
@@ -70,10 +74,13 @@ class Adviser:
     # The advice. A method `on_x` returns the advice about x, and `_note_of_x` a clause to append to it, or "".
 
     def on_call(self, wanted: Refund, purpose: str = "") -> tuple[str, dict[str, str]]:
-        """Return advice on how to make this refund, and the suggested arguments, except `payer`, as error metadata.
+        """Return advice on how to make the refund `wanted`, and metadata for the error that carries the advice.
 
-        The advice begins with `purpose`, such as "to refund this part". If the refund would be refused, the advice
-        gives the reason, an alternative or a pointer to the guide instead, and the metadata is empty.
+        If the refund works, with `pro_rata` added where needed, the advice is `purpose` (such as "to refund this
+        part"), the call, and its side effects. The metadata has the arguments of that call, except `payer`.
+
+        If the refund would be refused, the advice gives the reason, an alternative or a pointer to the guide instead,
+        and the metadata is empty.
         """
         if wanted.amount is not None and wanted.amount < 1:
             return "the amount of a refund must be 1 or more minor units", {}
@@ -84,7 +91,7 @@ class Adviser:
             return f"{why}; {SEE_GUIDE}", {}
         except BankError as error:
             if error.reason == "PERMISSION_DENIED" and wanted.payer and wanted.amount and wanted.has_only_amount:
-                # Some legs are hidden from the caller, so it cannot use `pro_rata`.
+                # The amount needs `pro_rata`, which is denied to a caller that may not read all legs.
                 return self._on_payer_alone(wanted) + self.reminder(), {}
             if error.reason != "PRICE_UNCLEAR":
                 return SEE_GUIDE, {}
@@ -100,7 +107,7 @@ class Adviser:
         return advice + self.reminder(), metadata
 
     def with_advice(self, error: BankError) -> BankError:
-        """Return an error of `select`, with the call that works if there is one."""
+        """Add a call that works to an error that `select` has raised. Return the error unchanged if there is none."""
         advice = ""
         if error.reason == "PRICE_UNCLEAR":
             advice = self._on_unclear_price(self.given)
@@ -112,7 +119,10 @@ class Adviser:
         return type(error)(attrs.evolve(error.refusal, message=f"{problem} ({advice})"))
 
     def on_missing_amount(self, wanted: Refund) -> str:
-        """Return the largest amount that works with these arguments, or why none does."""
+        """Advise on a refund that lacks its amount: name the largest amount that works, or say why none does.
+
+        If the price is unclear, look for an account or a prefix whose legs make it clear, by trying the amount 1.
+        """
         try:
             return self._on_largest(wanted)
         except BankError as error:
@@ -122,14 +132,17 @@ class Adviser:
             return f"but no amount would work: {error}"
 
     def _with_side_effects(self, advice: str, refund: Refund) -> str:
-        """Add who else gains or loses in a `pro_rata` refund, and how to refund its payer alone."""
+        """Extend the advice for a `pro_rata` refund with the accounts that it affects unexpectedly.
+
+        If the refund also pays other payers, the result offers a second call, which refunds only the named payer.
+        """
         losses = self._note_of_inner_top_up(refund) + self._note_of_pass_throughs(refund)
         if not (others := self._other_payers(refund)):
             return advice + losses
         effects = f"also refunds {_listed(others)}{self._note_of_other_top_ups(refund)}{losses}"
         alone = self._on_payer_alone(refund)
-        # The legs do not show whether the payer has exchanged money, or another person has paid in another currency.
-        # So the advice covers both cases.
+        # Legs in several currencies may be an exchange by the payer, which should go back as a whole. They may also be
+        # another person's payment, which should stay. The legs look the same, so the advice covers both cases.
         if len({leg.currency for leg, _ in self._plan(refund)}) > 1:
             case = "if this is a currency exchange, or all legs should go back"
             return f"{case}: {advice}, which {effects}; if it is not an exchange, {alone}"
@@ -153,8 +166,8 @@ class Adviser:
     def _on_buyer(self) -> str:
         """Suggest a refund to the only net payer of the selected legs, or return "" if that is not possible.
 
-        The advice is conditional, because only the caller knows whether that account is the buyer's wallet, a shop or a
-        clearing account.
+        A *net payer* is an account that paid more than it got. The advice is conditional, because only the caller knows
+        whether that account is the buyer's wallet, a shop or a clearing account.
         """
         payers = payers_of([*filter(is_charge, Part(self.original, self.given.party).paid)])
         if len(payers) == 1:
@@ -166,7 +179,10 @@ class Adviser:
         return ""
 
     def _on_unclear_price(self, wanted: Refund) -> str:
-        """Suggest the first variant that avoids PRICE_UNCLEAR, and name the alternatives. Return "" if none works."""
+        """Suggest the first variant of `_with_clear_price`, and name the others that refund no further payer.
+
+        Return "" if no variant works.
+        """
         if not (variants := self._with_clear_price(wanted)):
             return ""
         advice, _ = self.on_call(variants[0], f"to refund only the legs of {variants[0].party.name}")
@@ -176,9 +192,9 @@ class Adviser:
     def _with_clear_price(self, wanted: Refund) -> list[Refund]:
         """Return the variants of `wanted` that avoid PRICE_UNCLEAR by selecting the legs of one account or prefix.
 
-        One variant is tried for each account that the payer has paid, up to ACCOUNTS_TRIED_MAX. If there is only one
-        such account and its variant works, that is enough. Otherwise a variant that selects the payer's own legs is
-        tried, too. It comes first, because it covers the whole price.
+        If Ann has paid two sellers, the candidates are `account="ann"`, `account="seller1"` and `account="seller2"`.
+        Those that work are returned in this order, because the payer's own legs cover the whole price. If she has paid
+        only one seller and its variant works, that variant is enough. At most ACCOUNTS_TRIED_MAX sellers are tried.
         """
         # If the caller has already selected an account or a prefix, another one would refund another seller's part.
         if wanted.party != WHOLE_BANK:
@@ -198,6 +214,7 @@ class Adviser:
         own = _limited_to_payer(refund)
         if own is not None and self._works(own) and not self._other_payers(own):
             return f"to refund this payer alone, {self.call(own)}"
+        # Find the payer's legs that still have something to refund. `part.paid` lists the last leg first.
         part = select(self.original, refund)
         currency = self._unit(refund).currency
         legs = [leg for leg in paid_by(part.payers, part.paid[::-1]) if leg.currency == currency]
@@ -205,7 +222,8 @@ class Adviser:
         if not legs:
             return "each leg of this payer that the caller can see is refunded"
         if len(legs) == 1 and refund.amount <= legs[0].amount - legs[0].reversed:
-            needs_label = label.is_wanted(part, [(legs[0], refund.amount)], None)
+            # Some reversals need a label to count as a refund to the payer, and not as a waived fee (label.py).
+            needs_label = label.is_wanted(part, [(legs[0], refund.amount)], recorded=None)
             labels = {label.LABEL: label.TO_PAYER} if needs_label else {}
             call = self.call_for_leg(legs[0], refund.amount, labels)
             return f"to refund this payer alone, at the cost of {legs[0].target}, {call}"
@@ -226,7 +244,11 @@ class Adviser:
         return [f"{money} to {name}" for name, gain, money in self._gains(refund) if gain > 0 and name not in payers]
 
     def _note_of_other_top_ups(self, refund: Refund) -> str:
-        """Warn about other buyers who would lose money, because their reversed top-up exceeds their refund."""
+        """Warn about other buyers who would lose money.
+
+        Suppose that Bob got a top-up of 50, and paid 30 to the same seller as the payer. Reversing both of these legs
+        takes 20 from Bob.
+        """
         payers, charges = refund.payers_in(self.original), [*filter(is_charge, self.original.legs)]
         sellers = {leg.target for leg in paid_by(payers, charges)}
         buyers = {leg.source for leg in charges if leg.target in sellers} - payers - sellers
@@ -242,9 +264,10 @@ class Adviser:
         )
 
     def _note_of_pass_throughs(self, refund: Refund) -> str:
-        """Warn about accounts that passed on all they got, but would lose money.
+        """Warn about accounts that passed on all they got, such as a clearing account, but would lose money.
 
-        That can happen if one of their legs has already been refunded by itself.
+        Suppose that a payment went from Ann through a clearing account to a seller, and that the second leg alone has
+        been reversed already. Refunding Ann now takes money from the clearing account, and returns none to it.
         """
         charged = add_up([*filter(is_charge, self.original.legs)])
         netted = {name for sums in charged for name in sums.got if sums.change(name) == 0}
@@ -258,7 +281,10 @@ class Adviser:
         )
 
     def _note_of_payers(self, refund: Refund) -> str:
-        """For a refund without a `payer`, try the sources as the payer, and say who else would then get money."""
+        """Warn that a `pro_rata` refund may pay others besides the `payer` that the caller has yet to name.
+
+        This tries the source of each charge as the payer. If there are too many sources to try, it advises a preview.
+        """
         sources = [*dict.fromkeys(leg.source for leg in self.original.legs if is_charge(leg))]
         notes: list[str] = []
         for source in sources[:ACCOUNTS_TRIED_MAX]:
@@ -280,7 +306,7 @@ class Adviser:
         return False
 
     def _unit(self, refund: Refund) -> Transfer:
-        """Return a leg in the currency of the refund's amount."""
+        """Return a leg in the currency of the refund's amount, for `money`. Prefer a leg that the payer has paid."""
         charges = [leg for leg in self.original.legs if is_charge(leg) and refund.currency in (None, leg.currency)]
         return (paid_by(refund.payers_in(self.original), charges) or charges or self.original.legs)[0]
 
@@ -294,11 +320,11 @@ class Adviser:
     def _workable(self, wanted: Refund) -> Refund:
         """Add `pro_rata` if the amount needs it, and raise the error that the refund would then get, if any.
 
-        A refund is normally checked by planning it. But for an amount without a `payer`, the advice asks the caller to
-        name one. So that amount is only compared with the total that is left, if the legs have a single currency.
+        An amount without a `payer` is not planned, because the advice will ask the caller to name one. It is only
+        compared with the total that is left, if the legs have a single currency. Every other refund is planned.
         """
         wanted = self._with_pro_rata(wanted)
-        part = select(self.original, wanted)  # Select again, because `pro_rata` may be denied to a tenant.
+        part = select(self.original, wanted)  # With `pro_rata`, this raises if the caller may not read all legs.
         charges = [leg for leg in part.paid if is_charge(leg) and leg.reversed < leg.amount]
         if wanted.amount is not None and wanted.payer is None and payers_of(charges):
             left, *other_currencies = add_up(charges, lambda leg: leg.amount - leg.reversed)
@@ -342,9 +368,10 @@ def several_targets(part: Part, adviser: Adviser) -> InvalidArgument:
 
 
 def part_of_payment(original: Transaction, party: Party, refund: Refund) -> InvalidArgument:
-    """Return the error for refunding a line of `party`'s list of payments that shows only a part of `original`.
+    """Return the error for a refund of a `Payment` that shows only `party`'s part of the transaction `original`.
 
-    The line has the id of the whole transaction, so the refund would reverse the legs of others, too.
+    For example, a seller's list of payments has a line for its share of a split order. That line has the id of the
+    whole order, so a refund by that id would reverse the legs of the other sellers, too.
     """
     of_line = attrs.evolve(refund, account=party.account or None, prefix=None if party.account else party.prefix)
     advice, metadata = Adviser(original, refund).on_call(of_line)

@@ -114,8 +114,9 @@ class PastBalances:
     def supply(self, read: BalancesRead) -> None:
         """Advance the walk that asked for this read. Ignore a stale read, for which no walk is waiting.
 
-        Every walk begins at the first row in memory, because a goal in the history files is unknown until the driver
-        has found it. Only here can the walk switch to row 0, if that is nearer to the goal.
+        Every walk begins at the first row in memory, and goes backwards if its goal is in the history files. Only the
+        driver's answer tells at which row that goal is. So this is where the walk restarts from row 0, if that is
+        nearer to the goal.
         """
         for walk in self._walks:
             if walk.wanted is read.wanted:
@@ -164,11 +165,15 @@ class PastBalances:
         return self._accounts.balances[OPENING_NUMBER] + sum(self._accounts.initial_balances(begin=past.count))
 
     def _past(self, index: LogIndex, row: int, walked: "array[int] | None") -> Past:
-        # Accounts are numbered as they are opened, so the number of the first later one is the count of the earlier.
+        # Accounts are numbered from 0 as they are opened. If the first one after `index` is number 5, five existed.
         return Past(index, row, count=self._accounts.first_opened_at(index + 1), walked=walked)
 
     def _first_row_after(self, moment: Moment) -> int:
-        """Return the first row after the moment. If that row is spilled, the result may be a later spilled row."""
+        """Return the first row after the moment, or the number of rows if there is none.
+
+        The result is exact only if that row is in memory. Otherwise it is some spilled row, and the driver must find
+        the right one.
+        """
         runs = self._transfers.runs
         by_index = runs.first_row_after(LogIndex(moment.index)) if moment.index else None
         by_time = runs.first_row_at(moment.time_ns) if moment.time_ns else None
@@ -177,9 +182,12 @@ class PastBalances:
     def _last_index(self, moment: Moment, index_max: int) -> LogIndex:
         """Return the index of the last log entry that the moment includes.
 
-        `index_max` is the entry before the one that recorded the first excluded row. Rows alone do not decide, because
-        an entry can open an account without recording a row. So the result also lies before the first account that was
-        opened at or after `moment.time_ns`. It never exceeds a given `moment.index`.
+        The result is the lowest of three bounds:
+
+        - `index_max`, which the caller finds from the rows: the entry before the first row after the moment.
+        - The entry before the first account that was opened at or after `moment.time_ns`, if that is given. The rows
+          do not show this bound, because an entry can open an account without recording a row.
+        - `moment.index`, if that is given.
         """
         if moment.time_ns and (opened := self._accounts.index_of_opening_since(moment.time_ns)) is not None:
             index_max = min(index_max, opened - 1)
@@ -237,7 +245,7 @@ class PastAccounts:
     _holds: Holds
 
     def prepare(self, query: ListAccounts, applied_index: LogIndex) -> bool:
-        """Do one step of the work that `page` needs. Return True when no more can be done in memory."""
+        """Do one step of the work that `page` needs. Return True once `page` can answer, or needs a history file."""
         return self._accounts.prepare_page() and self._step(query, applied_index) is not None
 
     def page(self, query: ListAccounts, applied_index: LogIndex, time_ns: TimeNs) -> AccountsPage | BalancesWanted:

@@ -2,15 +2,16 @@
 
 A *row* is one recorded transfer. Old rows are *spilled* to history files, which the *driver* (the I/O code around the
 ledger) reads when a step returns a `...Wanted`. A *group* is a named set of patterns for account ids, and *splits*
-divide the period into parts, such as months.
+divide the period into parts, such as months. A report counts each row either at its *record time*, when the ledger
+recorded it, or on its *value date*, which the client may have set to an earlier or later day.
 
 A `Tally` computes one report as of one log index. It works in steps, between which the node serves other calls:
 
 1. `past_balances` finds all balances at the beginning of the period, by record time.
 2. Each selected account is assigned to a *line* of the report, by its group and its currency.
 3. The rows that were recorded in the period are added (`turnover_columns`). A report by value date also needs the rows
-   from outside the period whose value date crosses one of its ends. An account's initial balance is added as a payment
-   from `@opening`.
+   that were recorded on one side of the period's start or end, but are dated on the other. An account's initial balance
+   is added as a payment from the system account `@opening`.
 4. The accounts are added up into their lines.
 
 Rows and accounts never change up to a log index, so a tally needs no copy of the ledger. The last tallies are kept for
@@ -177,13 +178,14 @@ class Tally:
 
         # The more dictionary lookups the patterns need for each account, the fewer accounts fit into a step.
         accounts_per_step = max(STEP_ACCOUNTS // (1 + patterns.lookups // 8), 1)
-        # Another tally may share `group_of`, and extend it between two steps.
+        # First find the group of each account. Another tally may share `group_of`, and extend it between two steps.
         while (done := len(self.group_of)) < self._account_count:
             chunk = ids[done : done + accounts_per_step]
             self.group_of.extend(
                 [patterns.group_of(id_) if id_.startswith(prefixes) else _UNSELECTED_GROUP for id_ in chunk]
             )
             yield None
+        # Then map each account's group and currency to its line.
         for numbers in _chunks(self._account_count, STEP_ROWS):
             part = slice(numbers.start, numbers.stop)
             self._line_of += map_pairs(line_for, self.group_of[part], currencies[part])
@@ -212,7 +214,8 @@ class Tally:
             if row < transfers.first_row:  # The row is no longer in memory.
                 row = yield from self._add_spilled_rows(row)
             else:
-                # Without value dates, only the rows that were recorded within the period can count.
+                # A row from outside the period can count only by its value date. So skip these rows if the report is by
+                # record time, or if no row in memory has a value date.
                 if not (by_value_date and "value_date" in transfers.columns):
                     row = max(row, transfers.first_row_at(self._since.time_ns))
                     end = min(end, transfers.first_row_at(self._until.time_ns))
@@ -233,7 +236,11 @@ class Tally:
         return read.next_row
 
     def _add_up_accounts(self) -> _Steps:
-        """Add the accounts to their lines. Skip those opened after the period, unless backdating affects them."""
+        """Add the accounts to their lines, and collect those that the report names in its warnings.
+
+        An account that was opened after the period is left out, unless a backdated payment has given it a figure. The
+        warnings are about accounts in no group (`_unmatched`), and those of `_find_funded` and `_find_late_openings`.
+        """
         ids = self._accounts.ids
         opened_count = self._accounts.count_opened_before(self._until.time_ns)
         for numbers in _chunks(self._account_count, STEP_ACCOUNTS):
@@ -253,7 +260,10 @@ class Tally:
             yield None
 
     def _find_funded(self, numbers: range) -> None:
-        """Set each line's `funded_account`: the first with an initial balance, and a closing balance above 0."""
+        """Set each group's `funded_account`: its oldest account with an initial balance and a closing balance above 0.
+
+        In a group of assets such an account is a mistake, because the balance of an asset is below 0.
+        """
         funded = [*compress(numbers, self._accounts.initial_balances(numbers.start, numbers.stop))]
         for number, (opening, debits, credits, _) in zip(funded, self._columns.figures(funded), strict=True):
             line = self._lines[self._line_of[number]]
@@ -339,10 +349,15 @@ class Turnovers:
     _tallies: list[Tally] = attrs.field(init=False, factory=list)  # least recently used first
 
     def step(self, query: GetTurnover, applied_index: LogIndex, time_ns: int) -> bool | _Wanted:
-        """Do one step. Return True if `page` can answer now, False if more steps are needed, or a file request."""
+        """Do one step of the work for a query.
+
+        Return True if `page` can answer now, and False if more steps are needed. Any other result says what the driver
+        must first read from history files.
+        """
         if query.at_index > applied_index:  # There is nothing to compute, because the node refuses such a query.
             return True
-        # The progress is keyed by `self`, so the query starts again if a snapshot has replaced the ledger meanwhile.
+        # `query.progress` is a dict in which the query keeps its state between steps. If a snapshot replaces the
+        # ledger, there is a new `Turnovers`. The state is stored under `self`, so the query then starts again.
         if self not in query.progress:
             query.progress.clear()
             query.progress[self] = self._begin(query, applied_index, time_ns)
@@ -371,6 +386,7 @@ class Turnovers:
             tally.supply(read)
 
     def _begin(self, query: GetTurnover, applied_index: LogIndex, time_ns: int) -> _Progress:
+        """Pin the query's log index: the one that it names, or else that of the period's closing, or the latest."""
         closing = self._closing_of(query.until)
         index = query.at_index or (applied_index if closing is None else closing.index)
         question = attrs.evolve(query, at_index=index, group=None, after="", limit=0)
@@ -386,7 +402,8 @@ class Turnovers:
         if until is None or not until.date:
             return None
         closings = self._periods.closings
-        # The end of the period's last day, the day before `until.date`.
+        # Find the first closing whose `last_day` is the period's last day or later. The period's last day is the day
+        # before `until.date`. Days are compared by the times at which they end.
         needed_ns = ended_everywhere_ns(until.date) - DAY_NS
         position = bisect_left(closings, needed_ns, key=lambda closing: ended_everywhere_ns(closing.last_day))
         return closings[position] if position < len(closings) and until.time_ns <= closings[position].time_ns else None
@@ -407,6 +424,7 @@ class Turnovers:
             self._tallies.remove(evicted)
         if tally is None:
             tally = Tally(self._accounts, self._transfers, self._past, question)
+            # A tally with the same groups and prefixes has already matched the accounts, so share its result.
             if alike := [one for one in self._tallies if _selection_of(one.question) == _selection_of(question)]:
                 tally.group_of = alike[0].group_of
         self._tallies.append(tally)

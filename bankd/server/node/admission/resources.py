@@ -1,19 +1,19 @@
 """Decide how a node degrades when it runs low on disk space, memory or client connections. This module does no I/O.
 
 Every write permanently uses space on every member. A member that ran out would crash, and could not restart. If half of
-the voters did, even reads would fail. So there are three limits (K13):
+the voters did, even reads would fail. So there are three limits on what is free (K13 in docs/reference/rules.md):
 
     low       the node warns
     short     a leader refuses writes if it is short, or if it could commit them only with members that are short
     used up   a follower stores no more writes, and lags
 
-The third limit matters where other members have more room, and so still take writes. It lies below the second, so that
-writes that are under way when the refusals begin can still be stored. The room below it is for the node's next start,
-for membership changes, and for elections.
+If the other members have more room, the cluster keeps taking writes. "Used up" then keeps a follower from running out.
+That limit lies below "short", so that writes that are under way when the refusals begin can still be stored. The room
+below it is for the node's next start, for membership changes, and for elections.
 
 A new leader serves reads only after it has committed an entry, and its quorum may need a follower that is used up. So
-such a follower stores what it has missed once for each leader (core/raft/follower.py), as long as its free room is at
-least CATCH_UP_SHARE of the third limit. The rest is for its next start.
+such a follower catches up once with each new leader (core/raft/follower.py). It stops when its free room falls below
+CATCH_UP_SHARE of the "used up" limit, because it needs that much for its next start.
 
 A node stores a snapshot, its own or a leader's, only if half of storage.min_free stays free (storage/replica/start.py).
 So a follower that needs the leader's snapshot to catch up waits until it has room for the snapshot and for that half.
@@ -44,9 +44,11 @@ DISK_LOW: Final = 2.0
 DISK_USED_UP: Final = 0.25
 MEMORY_LOW: Final = 1.5  # half of the memory is used
 MEMORY_USED_UP: Final = 0.75  # a quarter of the memory is left
-CATCH_UP_SHARE: Final = 0.8  # of the "used up" limit; this makes a fifth of storage.min_free, or of the memory
+# A share of the "used up" limit. It comes to a fifth of storage.min_free for the disk, and a fifth of all memory.
+CATCH_UP_SHARE: Final = 0.8
 HYSTERESIS: Final = 1.1  # A shortage ends only at this multiple of its limit, so that it does not flap.
-# A third of the memory must stay free: the next start was measured to use 1.2 times the memory of the running node.
+# The total memory divided by this is the "short" limit. That much must stay free, because the next start was measured
+# to use 1.2 times the memory of the running node.
 MEMORY_LEFT_SHARE: Final = 3
 CLIENTS_LOW_SHARE: Final = 8  # the node warns when less than an eighth of its client slots is free
 
@@ -170,6 +172,7 @@ class Resources:
         return self.disk.update(free_bytes, self.disk.min_bytes)
 
     def _set_disk_limit(self, history_bytes: int) -> None:
+        """Set the "short" limit: storage.min_free, or more if the next history file and the log's reserve need more."""
         disk = self.disk
         kept_free_for_log = int(self._min_free_bytes * LOG_SHARE)
         for_history = history_bytes + kept_free_for_log
@@ -189,7 +192,8 @@ def refusal_of_writes(
 ) -> Refusal | None:
     """Return the refusal with which the leader answers writes, or None if it takes them.
 
-    `short_of` has, for each node that is short, the name of the resource.
+    The leader refuses if it is short itself. It also refuses if some voters are short, and the connected members that
+    are not short form no quorum. `short_of` has, for each node that is short, the name of the resource.
     """
     if leader_id in short_of:
         nodes = [leader_id]
@@ -199,7 +203,7 @@ def refusal_of_writes(
         nodes = sorted((configuration.voters | configuration.voters_outgoing) & short_of.keys())
     if not nodes:
         return None  # there is no quorum for another reason
-    name = short_of[nodes[0]]
+    name = short_of[nodes[0]]  # A refusal is about one resource, so take that of the first node.
     return REFUSALS[name](node_id for node_id in nodes if short_of[node_id] == name)
 
 

@@ -1,16 +1,18 @@
 """Search for an order of calls that agrees with the log indexes in their answers.
 
 The search works on one *part* of a history: a group of calls that share accounts or ids. claims.py gives each call a
-*place*, its position in the log. The writes of log index i have the place 2i, and its reads 2i+1. In a `Placed` part,
-`call_ns` and `return_ns` hold a call's first and last possible place instead of times. A *claim* is a call that decided
-an id at a known place.
+*place*, its position in the log. The writes of log index i have the place 2i, and the reads that saw that index have
+the place 2i+1. A *claim* is a call that decided an id at a known place.
 
-The search is that of all_orders.py. It visits the calls in the order of their returns. To *pass* a return, it runs
-calls in progress on a model bank until the returning call gets its recorded answer, and it backtracks if that fails.
-Here it has far less to try, because calls are concurrent only if they share a log entry or name no index.
+The search is the linearizability search of all_orders.py, with places instead of times. A `Placed` part has copies of
+the real calls, whose `call_ns` and `return_ns` hold their first and last possible place. The two are equal if the place
+is known. So calls are concurrent only if they share a log entry or name no index, and there is far less to try.
 
-There are two entry points. `witnessed` reports a violation if no order exists (witness.py). `proposed_order` gives
-linearizability.py its first guess.
+The search visits the calls in the order of their returns. To *pass* a return, it runs calls in progress on a model bank
+until the returning call gets its recorded answer, and it backtracks if that fails.
+
+There are two entry points. `witnessed` serves witness.py, the checker that trusts log indexes, and reports a violation
+if no order exists. `proposed_order` gives linearizability.py its first guess.
 """
 
 from collections import Counter, deque
@@ -38,7 +40,7 @@ from bankd.simulator.history.records import (
 )
 from bankd.types import LegKind, Reason, TransferStatus
 
-WITNESS_WORK: Final = 5_000  # The witness may run this many operations in one part.
+WITNESS_WORK: Final = 5_000  # `witnessed` begins with a budget of this many operations for each part.
 WORK_EACH: Final = 40  # The budget grows by this much with each return that the search reaches.
 SHOWN_MAX: Final = 6  # calls in a finding
 TEXT_MAX: Final = 300  # characters of each
@@ -73,8 +75,8 @@ class LogOrders(AllOrders):
         """Yield the states in which the return with this number can be passed, and prune if all of them fail.
 
         The code after `yield from` runs only when the search is about to backtrack past this return. Suppose that this
-        is the first return of a log entry, and that every order of the earlier calls leaves the same bank. Then
-        backtracking would only reach that bank again, so the whole search ends.
+        is the first return at its place, and that every order of the calls before that place leaves the same bank.
+        Trying another order of these calls would only lead here again, so the whole search ends.
         """
         yield from super()._states_after(number, state)
         previous_place = self.part.returns[max(number - 1, 0)].return_ns or 0
@@ -86,7 +88,7 @@ class LogOrders(AllOrders):
         """Run the calls that change nothing, and then each refused claim that gets its recorded answer now.
 
         A refusal records its ids and changes nothing else, so it can run as early as possible. The only calls that must
-        precede it are reads that did not find one of its ids, and they have run in the first step.
+        precede it are reads that did not find one of its ids. These change nothing, so they have already run.
         """
         state = super()._run_no_ops(state, [call for call in in_progress if call.number not in self._claims])
         for call in in_progress:
@@ -105,7 +107,11 @@ def _is_refusal(call: HistoryCall) -> bool:
 
 
 def _find_places_with_one_state(part: Part) -> Iterator[int]:
-    """Yield the places of the entries before which every order leaves the same state."""
+    """Yield the places of the log entries before which every order of the calls leaves the same state.
+
+    Most writes of one entry commute, as long as each gets its recorded answer. So an entry qualifies if all earlier
+    calls have ended before it. The scan stops at the first calls whose order can matter.
+    """
     in_progress_until = -1  # the last place at which one of the calls so far may still run
     for place, group in groupby(part.calls, key=lambda call: call.call_ns):
         is_entry = place % 2 == 0
@@ -136,11 +142,15 @@ def _configure_twice(calls: Sequence[HistoryCall]) -> bool:
 
 
 def _limits_or_holds_depend_on_order(calls: Sequence[HistoryCall]) -> bool:
-    """Whether a write sets an account's velocity limits or captures beyond a hold, and another uses the account."""
+    """Whether two of these writes use the same account, and a write among them makes the order on that account matter.
+
+    The order matters if a write sets the account's velocity limits, or captures more from it than a hold has reserved.
+    """
     writes = [call for call in calls if not _is_refusal(call)]
     legs = [leg for call in writes if isinstance(call.operation, Transact) for leg in call.operation.legs]
-    limited = {("account", leg.source) for leg in legs if leg.velocity or leg.beyond_hold}
-    writes_by_account = Counter(name for call in writes for name in call.names & limited)
+    # `call.names` has the accounts and ids that a call uses, as pairs such as ("account", "a1").
+    order_sensitive = {("account", leg.source) for leg in legs if leg.velocity or leg.beyond_hold}
+    writes_by_account = Counter(name for call in writes for name in call.names & order_sensitive)
     return any(count > 1 for count in writes_by_account.values())
 
 
@@ -156,13 +166,17 @@ def witnessed(claims: Claims, bounds: Bounds) -> tuple[list[Finding], int]:
         return [_finding(placed, orders.farthest)], claims.unindexed
     except WorkExhausted:
         # The answers from the farthest return on were not checked. Count those with an exact place, because
-        # `claims.unindexed` already counts the answers that name no index.
+        # `claims.unindexed` already counts the answers that name no index. A call stands for one answer for each of its
+        # `rows`, and for the other reads of the same state that were merged into it (`together`).
         unchecked = [call for call in placed.part.returns[orders.farthest :] if call.return_ns == call.call_ns]
         return [], claims.unindexed + sum([len(call.together) + call.rows for call in unchecked])
 
 
 def _finding(placed: Placed, number: int) -> Finding:
-    """Describe the calls of the place at which every order fails. The call that did not fit comes first."""
+    """Describe the calls at the return `number`, which no order has passed. The call that did not fit comes first.
+
+    The finding has the code R1 of docs/reference/guarantees.md.
+    """
     stuck = placed.part.returns[number]
     calls = [stuck] + [
         related
@@ -193,7 +207,7 @@ def proposed_order(part: Part, work_max: int) -> list[HistoryCall]:
         return []
     assert isinstance(orders.last.bank, FullBank)
     # The bank's `trail` is a linked list of the operations that changed it, the newest first. Each link is a pair of
-    # the older trail and one operation. Map these operations back to the real calls.
+    # the older trail and one operation. `placed.origins` leads from a placed call back to the real call.
     origins = {id(call.operation): placed.origins[call.number] for call in reversed(placed.part.calls)}
     trail = orders.last.bank.trail
     writes = list[HistoryCall]()
@@ -207,15 +221,21 @@ def proposed_order(part: Part, work_max: int) -> list[HistoryCall]:
 def _with_other_calls(part: Part, writes: Sequence[HistoryCall]) -> Iterator[HistoryCall]:
     """Yield the writes in their order, and each other answered call as early as real time and its answer allow.
 
+    `part` has the real calls, so here `call_ns` and `return_ns` are times.
+
     This replays the writes on a model bank. Before each write, it yields every other call that may come next, changes
     nothing, and gets its recorded answer from that bank. Yielding one call may allow others, so it repeats until none
-    fits. `part` has the real calls, so here `call_ns` and `return_ns` are times.
+    fits.
+
+    A read of a balance may change the bank, because holds may have to expire to explain its answer. That is allowed,
+    but only for holds that are due by the log time of the next write.
     """
     bank = part.bank()
     write_set = set(writes)
     done = set[HistoryCall]()
     returns = deque(part.returns)
-    ready = list[HistoryCall]()  # calls that real time allows next, but whose answer has not matched yet
+    # Each of the other calls is first `waiting` until real time allows it, and then `ready` until its answer matches.
+    ready = list[HistoryCall]()
     waiting = deque([call for call in part.calls if call.result is not None and call not in write_set])
     for write in (*writes, None):  # The final None places the calls that come after the last write.
         made_progress = True

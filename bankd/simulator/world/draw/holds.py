@@ -2,12 +2,13 @@
 
 To *draw* is to generate from a seeded random stream, and a *teller* is a generator of client requests. Calls and faults
 happen in the first `safety_ns` of a run. A hold is *due* from its expiry time on. A choice that is listed several times
-is that much more likely. Codes such as K38 name rules in docs/reference/rules.md.
+is that much more likely. A *follow-up* is a later call that captures or releases a hold that an earlier call has
+placed. Codes such as K38 name rules in docs/reference/rules.md.
 
 Most holds live for a part of the run. Some become due during a fault, and some at the moment when a client captures
-them. Clients pause now and then, and some runs end with a long idle time. Then only the leader's own entries can expire
-a hold. A few runs have a backlog: more holds become due together than one entry may end, while clients capture and read
-the last of them.
+them. In some runs all clients pause for a while, and some runs end with a long idle time. Without client writes, the
+leader must append entries of its own to expire holds. A few runs have a *backlog*: more holds become due together than
+one entry may expire (EXPIRIES_MAX), while clients capture and read those that must wait for the next entry.
 
 The clocks are set so that each run crosses a midnight, at the UTC offset that most of its limits use. That midnight may
 also begin a week, a month or a year.
@@ -42,8 +43,8 @@ from bankd.types import BALANCE_MAX, BATCH_LEGS_MAX, EXPIRIES_MAX, NO_CEILING, N
 
 FIRST_SEED: Final = 30_000
 HOLDS_PPM: Final = 400_000  # This share of the runs from FIRST_SEED on draws holds.
-BACKLOG_PPM: Final = 100_000  # This share of these runs has a backlog.
-HASTY_PPM: Final = 250_000  # In this share of the others, the clock of a leader jumps ahead while holds are open.
+BACKLOG_PPM: Final = 100_000  # This share of the runs with holds has a backlog.
+HASTY_PPM: Final = 250_000  # In this share of the runs without a backlog, the clock of a leader jumps ahead.
 BACKLOG_FILE_ROWS: Final = 300  # With smaller history files, a backlog would fill hundreds of them.
 IDLE_PPM: Final = 250_000  # This share of the runs ends with an idle time.
 # The idle time is ten election timeouts plus this margin: for the last hold's lifetime, for the clock error that K15
@@ -51,11 +52,12 @@ IDLE_PPM: Final = 250_000  # This share of the runs ends with an idle time.
 IDLE_NS: Final = 12 * S
 IDLE_ELECTION_TIMEOUTS: Final = 10
 
-# These are a Wednesday, a Monday, the day after a leap day, and two Mondays that begin a month and a year.
+# The days that may begin at a run's midnight: a Wednesday, a Monday, the day after a leap day, a Monday that begins a
+# month, and a Monday that begins a year.
 FIRST_DAYS: Final = (date(2024, 3, 13), date(2024, 3, 18), date(2024, 3, 1), date(2024, 4, 1), date(2024, 1, 1))
 OFFSETS_MINUTES: Final = (0, 0, 60, -300, 345, 840, -720)
 LIFETIMES_MS: Final = (1, 5, 30, 100, 300, 1_000, 1_000, 3_000, 3_000)
-# Most holds are between these accounts. Few other legs change them, so they refuse fewer holds than the others do.
+# Most holds are between these accounts. Few other legs change their settings, so holds on them are seldom refused.
 CARD_ACCOUNTS: Final = ("c0", "c1", "cx")  # In this module, an account whose name ends in "x" has no floor.
 HOLDS_RECENT_MAX: Final = 5
 RACES_NS: Final = (MS, 5 * MS, 30 * MS)  # A capture that races with an expiry is at most one of these away from it.
@@ -83,6 +85,7 @@ def with_holds(plan: Plan, count_max: int | None, kind: "type[HoldTeller]") -> P
     # Follow-ups add about half as many calls again, and `count_max` is for all of them.
     moments_max = None if count_max is None else count_max * 2 // 3
     moments = draw_moments(stream, clients, safety_ns, plan.faults, moments_max)
+    # In half of the runs, drop all calls for a fifth of the time. The other half gets a pause of length 0.
     pause_start_ns = stream.between(safety_ns // 4, safety_ns)
     pause_end_ns = pause_start_ns + stream.pick((0, safety_ns // 5))
     operations = list(teller.operations(safety_ns // 12, moments, clients))
@@ -153,7 +156,8 @@ def _overnight(stream: Stream, midnight_at_ns: int, offset_minutes: int, clients
     payer = make_leg(LegKind.OPEN, "ox", floor=NO_FLOOR, velocity=payer_limits)
     payee = make_leg(LegKind.OPEN, "o0", velocity=payee_limits)
     hold = make_leg(LegKind.HOLD, "ox", "o0", 3, expires_in_ms=stream.pick(LIFETIMES_MS[-4:]))
-    # Each key is the number of steps from midnight. "o-4#3" is the id of the third leg of step -4: the first hold.
+    # Each key is the number of steps from midnight, and gives the transaction its id. So the two holds, which are legs
+    # 3 and 4 of step -4, have the ids "o-4#3" and "o-4#4".
     steps = {
         -4: [payer, payee, hold, hold],
         -3: [make_leg(LegKind.UPDATE, "o0", state="closed")],
@@ -167,7 +171,11 @@ def _overnight(stream: Stream, midnight_at_ns: int, offset_minutes: int, clients
 
 
 def _backlog(stream: Stream, at_ns: int, clients: int) -> Iterator[Operation]:
-    """Yield a call whose holds are all due together, and calls about the last ones at about that time."""
+    """Yield a call that places as many holds as fit into it, all with the same expiry, and calls that race with it.
+
+    One entry expires only the first EXPIRIES_MAX holds. Each further hold gets a call at about its expiry time: every
+    third a read, and the others a capture or a release.
+    """
     lifetime_ms = stream.pick((1, 1, 30, 300))
     opening = (make_leg(LegKind.OPEN, "bx", floor=NO_FLOOR), make_leg(LegKind.OPEN, "b0"))
     hold = make_leg(LegKind.HOLD, "bx", "b0", 1, expires_in_ms=lifetime_ms)
@@ -194,7 +202,7 @@ class HoldTeller(Teller):
         self._now_ns = 0
         self._holds: list[tuple[TxId, Leg]] = []  # These hold legs were sent, each with its id.
         self._placed_by: dict[TxId, Transaction] = {}  # This maps the id of a hold to its transaction.
-        self._holds_before = 0  # the length of `_holds` before the last request
+        self._holds_before = 0  # The last request has placed the holds from this position in `_holds` on.
 
     def operations(self, first_ns: int, moments: Sequence[tuple[int, int]], clients: int) -> Iterator[Operation]:
         """Yield the first calls, and then a call with its follow-ups for each time and client in `moments`."""
@@ -331,7 +339,10 @@ class HoldTeller(Teller):
         return make_leg(LegKind.CAPTURE, hold.source, hold.target, amount, **values)
 
     def _in_one_transaction(self) -> list[Leg]:
-        """Draw a hold, and legs that use it at once. They name the hold as leg 1 of the next transaction's id."""
+        """Draw a hold, and legs that capture or release it in the same transaction.
+
+        The transaction has no id yet. So the hold's id is predicted: leg 1 of the id that `_new_id` returns next.
+        """
         hold_id, hold = TxId(f"t{self._count + 1}#1"), self._hold()
         return [hold, *(self._taking(hold_id, hold) for _ in range(self._stream.between(1, 2)))]
 
@@ -385,7 +396,7 @@ class HoldTeller(Teller):
         units, count = self._stream.pick(LIMIT_AMOUNTS), self._stream.pick(LIMIT_COUNTS)
         offset_minutes = self._stream.pick(OFFSETS_MINUTES) if self._one_in(6) else self.offset_minutes
         if units is None:
-            return Limit(direction, period, None, count or 12, offset_minutes)
+            return Limit(direction, period, None, count or 12, offset_minutes)  # Without an amount, it needs a count.
         return Limit(direction, period, min(units * self._unit, BALANCE_MAX), count, offset_minutes)
 
     # Reads

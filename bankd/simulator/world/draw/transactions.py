@@ -34,7 +34,8 @@ T = TypeVar("T")
 
 FIRST_SEED: Final = 20_000
 TRANSACTIONS_PPM: Final = 500_000  # This share of the runs from FIRST_SEED on draws transactions.
-# Each run picks one value from each of the next three lists.
+# Each run picks one value from each of the next three lists: the share of its faults that it keeps, the number of its
+# clients, and the number of its calls.
 FAULTS_KEPT_PPM: Final = (100_000, 300_000, 1_000_000)
 CLIENTS: Final = (8, 30, 100, 100)
 OPERATIONS: Final = (200, 300)
@@ -100,9 +101,10 @@ class Teller:
     def __init__(self, stream: Stream) -> None:
         self._stream = stream
         self._unit = stream.pick(UNITS)
-        self._has_managers = self._one_in(4)  # Only then may a caller force some accounts and not others.
+        # In a run with managers, each call is denied the flag `force` on some accounts (see `_with_origin`).
+        self._has_managers = self._one_in(4)
         self._count = 0  # This makes ids and names unique.
-        self._calls = 0
+        self._calls = 0  # how many requests were drawn; the first few dozen favor setting up the bank
         self._currency_of = dict(ACCOUNTS)
         self._new_accounts: list[str] = []
         self._new_codes: list[str] = []
@@ -110,12 +112,15 @@ class Teller:
         self._transfers: list[tuple[TxId, Leg]] = []  # These transfer legs were sent, each with its id.
 
     def request(self) -> Request:
+        """Draw the next call: one that sets up the usual accounts, a plain `Open`, or else any write or read."""
         self._calls += 1
-        # The first calls create currencies and accounts, so that later calls have something to work with.
+        # The first three calls set up currencies and accounts, and one call in nine does so again. Early in a run such
+        # a call sets up all currencies, and later only one.
         if self._calls < 4 or self._one_in(9):
             codes = ("", *EXPONENTS) if self._calls < 40 else (self._currency_of[self._stream.pick(tuple(ACCOUNTS))],)
             return Submit(tuple(transaction for code in codes for transaction in self._setup(code)))
-        if self._one_in(4 if self._calls < 30 else 30):  # This call also works before a cluster upgrade.
+        # An `Open` needs no transactions, so it also works in a cluster whose version has not been raised yet.
+        if self._one_in(4 if self._calls < 30 else 30):
             name = self._stream.pick(("a0", "a1", "a2", *self._new_accounts[-1:]))
             return Open(AccountId(name), self._amount(), self._new_id())
         return self._one_of(
@@ -125,7 +130,11 @@ class Teller:
     # Writes
 
     def _setup(self, code: str) -> Iterator[Transaction]:
-        """Yield transactions that make a usual currency and its accounts, or open them again, and pay money in."""
+        """Yield two transactions for one of the usual currencies.
+
+        The first adds the currency, opens its accounts, and resets most of them to the state "open". The second pays
+        one of these accounts from the one without a floor, which is the last in ACCOUNTS.
+        """
         names = [name for name, currency in ACCOUNTS.items() if currency == code]
         legs = [make_leg(LegKind.CURRENCY, currency=code, exponent=EXPONENTS[code])] if code else []
         for name in names:
@@ -139,7 +148,8 @@ class Teller:
 
     def _submit(self) -> Submit:
         transactions = tuple(self._transaction() for _ in range(self._stream.between(1, 3)))
-        # Repeat the first leg under a new id in the same entry, to test that a refused transaction was rolled back.
+        # Repeat the first leg of the last transaction alone, under a new id. If a later leg has refused that
+        # transaction, the repetition shows whether the first leg was rolled back.
         legs = transactions[-1].legs
         if len(legs) > 1 and self._one_in(2):
             transactions += (self._remember(Transaction(self._new_id(), legs[:1])),)
@@ -160,7 +170,7 @@ class Teller:
         return self._remember(Transaction(tx_id, tuple(legs), given(**self._texts(), labels=labels)))
 
     def _again(self, before: Transaction) -> Transaction:
-        """Return a transaction with an id that was used before."""
+        """Return an exact retry of `before`, or else a variant that reuses one of its ids."""
         legs = tuple(before.legs)
         position = self._stream.below(len(before.legs))
         changed = (*legs[:position], self._changed(legs[position]), *legs[position + 1 :])
@@ -179,6 +189,7 @@ class Teller:
             return attrs.evolve(leg, values={**leg.values, "value_date": self._stream.pick(DAYS)})
         if self._one_in(3):
             return attrs.evolve(leg, amount=self._amount())
+        # Otherwise toggle either the currency's code or a flag. A leg with `up_to` may have `sweep`, but not `force`.
         code = "" if "currency" in leg.values else DEFAULT_CODE
         flag = "sweep" if "up_to" in leg.values else "force"
         change: dict[str, Any] = {"currency": code} if self._one_in(2) else {flag: flag not in leg.values}
@@ -300,6 +311,7 @@ class Teller:
         return Leg(LegKind.CHECK, AccountId(self._account()), values=bounds)
 
     def _currency(self) -> Leg:
+        """Draw a leg that names the default currency, or adds another one. Some conflict with an earlier such leg."""
         if self._one_in(3):
             code = self._stream.pick(("JPY", "USD")) if self._calls > 30 and self._one_in(4) else DEFAULT_CODE
             return make_leg(LegKind.CURRENCY, currency=code, exponent=2, is_default=True)

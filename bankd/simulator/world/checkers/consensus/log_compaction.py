@@ -12,10 +12,10 @@ description of a violation, or None.
   until the node has *forgotten* these, that is, dropped them from memory. If the node passes several milestones
   meanwhile, it takes a snapshot only for the newest.
 - A snapshot becomes durable or fails within a bounded time, if the process runs and its disk is healthy.
-- In the turn in which a snapshot became durable, the log in memory drops the entries that two snapshots cover. Two
-  things may delay this: entries that are not durable here yet, and an older snapshot on its way to a follower, unless
-  that follower has been silent for long. A suspended leader cannot hear its followers, so the time of a suspension does
-  not count as their silence.
+- In the turn in which a snapshot became durable, the log in memory drops the entries that two snapshots cover. It may
+  keep the entries that are not durable on this node yet. A leader may also keep the entries after a snapshot that it is
+  sending, unless the follower has been silent for long. A suspended leader cannot hear its followers, so the time of a
+  suspension does not count as their silence.
 - A restarted node finds at most two of the log files that were due for deletion.
 
 So the log in memory holds at most two snapshot intervals, plus what is applied while a snapshot is written.
@@ -103,7 +103,10 @@ class LogCompaction:
         self._processes[node.name] = ProcessSnapshots(self._milestones(node, node.applied_index))
 
     def turned(self, node: NodeRecord, replica: Replica, events: Sequence[Event], effects: Effects) -> None:
-        """Check a turn. The node's record already shows the state after it."""
+        """Check a turn: the snapshots that ended in it, the one that began in it, and whether one is overdue.
+
+        The node's record already shows the state after the turn.
+        """
         process = self._processes[node.name]
         # A running leader takes a turn with every heartbeat, so the rest of a longer gap counts as suspension.
         process.ran_ns += min(self._cluster.now_ns - process.turned_ns, self._heartbeat_ns)
@@ -118,6 +121,7 @@ class LogCompaction:
         if effects.snapshot_due is not None:
             wrong = wrong or self._check_snapshot_start(node, process, events, effects.snapshot_due.index)
             process.in_progress, process.begun_ns = effects.snapshot_due.index, self._cluster.now_ns
+            # The snapshot gets extra time for each history file that the rows and requests in memory can fill.
             state = effects.snapshot_due.state
             requests_per_file = RowKind.REQUESTS.file_rows(self._history_file_rows)
             new_files = (state.head.transfers - state.first_row) // self._history_file_rows
@@ -131,12 +135,14 @@ class LogCompaction:
     def _milestones(self, node: NodeRecord, index: LogIndex) -> int:
         """Return the number of milestones up to `index`.
 
-        Both an entry and its bytes count as progress towards the next milestone, each as a share of its own interval.
+        There are two kinds. An *ordinary* milestone follows from the length of the log. Entries and their bytes both
+        count towards it: with limits of 1,000 entries and 10 MB, the first is reached after 600 entries that have 4 MB.
+        A node whose release has history files also has the milestones of `_is_history_milestone`.
         """
         entries, size_bytes = index, self._bank.commands_bytes[index]
         # The progress is entries / entries_max + size_bytes / bytes_max, over a common denominator to avoid floats.
         progress = entries * self._bytes_max + size_bytes * self._entries_max
-        while len(self._history_milestones) <= index:
+        while len(self._history_milestones) <= index:  # Extend the cache of running totals up to `index`.
             is_milestone = self._is_history_milestone(index=len(self._history_milestones))
             self._history_milestones.append(self._history_milestones[-1] + int(is_milestone))
         history_milestones = self._history_milestones[index] if node.version_max >= HISTORY_SINCE else 0
@@ -145,11 +151,13 @@ class LogCompaction:
     def _is_history_milestone(self, index: int) -> bool:
         """Whether this entry is a milestone for history files.
 
-        Four counts matter: entries, transfers, requests, and the sum of opened accounts, placed holds and ended holds.
-        Each count has a step. An entry is a milestone if it takes a count to the next multiple of its step.
+        Four counts matter: log entries, transfers, requests to open an account, and the sum of opened accounts, placed
+        holds and ended holds. Each count has a step. An entry is a milestone if it takes a count to or past the next
+        multiple of its step.
 
-        Accounts and open holds make a snapshot larger, so they lengthen the first three steps. But holds at most double
-        the step of transfers, because a full history file must still leave the memory.
+        Accounts and open holds make a snapshot larger, so snapshots then become rarer. The first three steps are
+        multiplied by a factor, which grows by 1 with every `snapshot_rows` accounts and open holds. For transfers, open
+        holds can raise that factor only up to 2, because a full history file must still leave the memory.
         """
         rows, counts = self._snapshot_rows, self._bank.counts[index]
         step_factor = (counts.accounts + counts.holds_open) // rows + 1
@@ -198,6 +206,8 @@ class LogCompaction:
             if isinstance(event, SnapshotSealed | SnapshotReceived):
                 process.deleted_index = event.covered_index
                 process.milestones = max(process.milestones, self._milestones(node, event.snapshot.index))
+                # Two snapshots cover the log up to `covered_index`. It must be compacted that far, except for entries
+                # that are not durable yet (after `stable_index`), or that follow a snapshot in transit.
                 due = min([event.covered_index, node.stable_index, *in_transit])
                 if replica.raft.base_index < due:
                     wrong = f"keeps its log from {replica.raft.base_index} on, and two snapshots cover {due} of it"
@@ -206,7 +216,8 @@ class LogCompaction:
     def _snapshots_in_transit(self, process: ProcessSnapshots) -> Iterator[LogIndex]:
         """Yield the indexes of the snapshots that are being sent to responsive followers. They delay compaction."""
         for follower, index in process.sending.items():
-            if process.ran_ns - process.heard_ns.get(follower, process.ran_ns) <= self._heard_ns_max:
+            silent_ns = process.ran_ns - process.heard_ns.get(follower, process.ran_ns)  # 0 if it was never heard
+            if silent_ns <= self._heard_ns_max:
                 yield index
 
     def _note_sent(
