@@ -9,7 +9,8 @@ The ledger pays an id only once. So a file without ids is paid again exactly if 
 | is now sent with an --id-prefix | It gets its old ids. |
 | has gained or lost a HASHED column | It is refused, and the error says how to go on with it. |
 | has gained value dates or labels, or has other labels or none | It is refused, too. |
-| has other value dates | It is a new file, and is paid. But other_order.py refuses a changed --date-order. |
+| has all its value dates changed | It is a new file, and is paid. But other_order.py refuses a changed --date-order. |
+| has only some value dates changed | It is refused if a sample of its rows shows the change. |
 | has another row, or is sent under another run | It is a new file, and is paid. |
 
 The HASHED columns are memo, reference, reverses and transaction, whose values go into the ids. `run` is the name given
@@ -44,7 +45,10 @@ SAME_LABELS: Final = "to go on with the file, give the same --label as then, or 
 
 
 class SentBefore(BatchInvalid):
-    """The file was sent in another form. `rows` has its rows by the ids that they had then, perhaps with a prefix."""
+    """The file was sent before in another form.
+
+    `rows` has its rows by the ids that they had then. The ledger may have these ids with the --id-prefix in front.
+    """
 
     def __init__(self, fault: Fault, rows: Mapping[str, Payment]) -> None:
         super().__init__([fault])
@@ -75,8 +79,9 @@ def choose_ids(
 ) -> Ids:
     """Return the ids of a file. If it was sent before, these are the ids that it had then, so no row is paid again.
 
-    `hashed` has the same payments as early builds of 0.2.0 read them (`older_versions.payments_in_0_2_0`). The ids are
-    computed from that form, so that an upgrade does not change them.
+    `payments` and `hashed` are the same rows, read in two ways. `payments` is what will be sent. `hashed` is how early
+    builds of 0.2.0 read the file (`older_versions.payments_in_0_2_0`). The ids are computed from `hashed`, so that an
+    upgrade does not change them.
 
     Raises:
       BatchInvalid: it was sent before without some of its columns, or with other labels.
@@ -108,7 +113,8 @@ def find_spelling(payments: Sequence[Payment], hashed: list[Payment], run: str |
 
 
 def was_started_without_prefix(ids: Ids, records: EitherPrefix) -> bool:
-    # `records` finds a transfer with or without the prefix, and returns it under the id without.
+    # `records` looks each id up with and without the prefix. Its keys never have the prefix, but a transfer's own
+    # `tx_id` shows which form was recorded.
     recorded = records.transfers(ids.first_row_ids())
     return any(transfer.tx_id == unprefixed for unprefixed, transfer in recorded.items())
 
@@ -125,9 +131,10 @@ def spelling_on_record(
     if not others:
         return own
 
-    # 100 yen in JSON hash like 1 yen in CSV, so recorded ids may belong to another file. Taking them would leave this
-    # file unpaid. This can happen in any currency that does not have two decimals. So `sample` is the position of one
-    # row in such a currency, if there is one. The recorded amount of that row tells the two files apart.
+    # Recorded ids may belong to another file. For example, a JSON file that pays 100 yen and a CSV file that pays 1 yen
+    # both hash the number 100. Taking the other file's ids would leave this one unpaid. That can happen in any currency
+    # that does not have two decimals. So also look up one row in such a currency, at the position `sample`. If the
+    # ledger has another amount for it, the ids are those of another file.
     sample = next(
         (position for position, row in enumerate(payments) if not row.tx_id and not has_two_decimals(row)), None
     )
@@ -153,7 +160,11 @@ def has_other_amount(transfer: Transfer | None, row: Payment) -> bool:
 
 
 def respelled(payments: Sequence[Payment]) -> Iterator[list[Payment]]:
-    """Yield the payments as they count in a file of the other format, or in one with other apostrophes."""
+    """Yield the forms in which these payments may have been hashed before.
+
+    These are the rows as they are, and the rows with CSV's apostrophes if that changes any. Each is also yielded with
+    the amounts of the other format, unless all currencies have two decimals.
+    """
     plain = list(payments)
     marked = [with_apostrophes(row) for row in payments]
     for rows in [plain] if marked == plain else [plain, marked]:
@@ -192,7 +203,8 @@ def dated_if_needed(undated: Spelling, run: str | None, ledger: Records) -> Spel
     """Return ids that cover the value dates if the file repeats another file's payments for other days.
 
     Value dates are usually not hashed. Without this step, December's rent would get the ids of November's, and would
-    not be paid.
+    not be paid. So look up some rows under the `undated` ids. If they are recorded only with days that this file does
+    not have, those ids belong to another file.
     """
     rows = undated.rows
     if not any(row.value_date and not row.tx_id for row in rows):
@@ -206,9 +218,9 @@ def dated_if_needed(undated: Spelling, run: str | None, ledger: Records) -> Spel
     if recorded_days and recorded_days.isdisjoint(own_days):
         return dated
 
-    # The samples can give another answer than when this file was last sent, because the other file, which has the
-    # undated ids, may have been resumed since. If this file was started under the dated ids, it must keep them, or it
-    # would be paid again.
+    # The samples show no other file now, but they may have when this file was first sent. The other file may have been
+    # resumed since, so that more of the sampled rows are recorded. A file that was started under the dated ids must
+    # keep them, or it would be paid again.
     return dated if dated.ids.was_started(ledger) else undated
 
 
@@ -283,7 +295,10 @@ def refuse_other_details(spelling: Spelling, ledger: Records) -> None:
 
 
 def differences_from_record(spelling: Spelling, ledger: Records) -> dict[str, Difference]:
-    """Return which of the columns `value_date` and `labels` differ from what is recorded under the ids, and how."""
+    """Return which of the columns `value_date` and `labels` differ from what is recorded under the ids, and how.
+
+    Only a sample of the rows is compared.
+    """
     differences: dict[str, Difference] = {}
     for position, transfer in recorded_samples(spelling, ledger).items():
         row = spelling.rows[position]

@@ -4,8 +4,10 @@ A *timeline* is one gapless history in the backup archive. Say it ends at log in
 bank continues it only if its own digest at 900 is the archive's, and a node still has the entries from 901 on.
 Otherwise the bank needs a new timeline. So histories are never mixed.
 
-A *base* is a snapshot in a timeline, and a *head* is a timeline that no other supersedes. A *folder* is the data
-directory of an embedded bank. These objects of the archive matter here:
+The *shipper* uploads (*ships*) a bank's log to the archive. A *base* is a snapshot in a timeline, and a *head* is a
+timeline that no other supersedes. Timelines that compete, such as two heads, are *rivals*, and make a *fork*. A
+*folder* is the data directory of an embedded bank, where the shipper keeps its `notes`. A *repair* is an operator's
+request for a new timeline (`bankctl backup run --new-base`). These objects of the archive matter here:
 
 - BANK says whose archive it is.
 - Each timeline's ORIGIN says how it began.
@@ -72,7 +74,7 @@ class Joiner:
     _clocks: Clocks
     _notes: Notes
     _warn: Callable[[str], None]
-    _must_repair: bool = False  # A person has asked for a new timeline, and it has not begun yet.
+    _must_repair: bool = False  # An operator has asked for a repair, and its timeline has not begun yet.
     # True until the archive has accepted the bank once. Until then the stricter rules for opening a folder apply
     # (verdict.py), however late the store responds, unless another process is already running the bank.
     is_opening: bool = True
@@ -92,6 +94,9 @@ class Joiner:
 
     def prepare(self) -> Work[ArchiveComparison | None]:
         """Make sure that the archive is this bank's. Nothing is written for a bank that has been replaced.
+
+        First check that the object BANK names this bank's first account, or create BANK in a new archive. Then compare
+        the bank with the timelines, refuse a folder that another copy has replaced, and return the comparison.
 
         Return None while the bank has no account. Nothing is shipped until then, because all new banks look alike.
 
@@ -124,7 +129,11 @@ class Joiner:
         return comparison
 
     def _update_refusal(self, comparison: ArchiveComparison) -> Work[Replacement | None]:
-        """Return why the folder must refuse writes, or None. Update the folder's note, and make its node reread it."""
+        """Return why the folder must refuse writes, or None. A server, or a bank that `is_kept`, is never refused.
+
+        The refusal is stored in a note in the folder, from which the node reads it. A noted refusal stays in force even
+        if the comparison finds no new one, unless `is_lifted` says that it has ended.
+        """
         if self.is_kept or not comparison.folder:
             return None
         notes = self._notes
@@ -212,9 +221,10 @@ class Joiner:
                 return own
             if comparison.relations[own.number] is Relation.COMPACTED and self._may_still_grow(own):
                 return None
-        # Say a copy of a server's bank has continued the server's timeline, but the operator wants to keep the server.
-        # `backup keep` takes a folder or a timeline, and the server now has neither. So the operator may force a new
-        # timeline with a repair (`--new-base`), and then keep that one.
+        # A replaced bank may begin a timeline only if an operator asks for it, with `keep` or with a repair. The repair
+        # is for this case: a copy of a server's bank has taken over the server's timeline, but the operator prefers the
+        # server. `backup keep` must name a folder or a timeline, and the server has neither. The repair gives it a new
+        # timeline, which the operator can then keep.
         is_asked_for = self.is_kept or (self._must_repair and own is None and comparison.verdict is Verdict.OUTDATED)
         conflict = conflict_of(comparison)
         if isinstance(conflict, BankReplaced) and not is_asked_for:
@@ -274,7 +284,9 @@ class Joiner:
     def _accept(self, comparison: ArchiveComparison) -> Work[ArchiveComparison]:
         """Update FORKS, and remember the comparison as the baseline for `has_news`.
 
-        FORKS also tells other shippers which timelines to read besides the newest.
+        FORKS gains the pairs of rivals that the comparison shows. It loses the *obsolete* pairs: those that the
+        comparison does not show, and in which neither timeline is a head. FORKS also tells other shippers and restores
+        which timelines to read besides the newest.
         """
         head_numbers = [head.number for head in comparison.heads_after]
         # `reports` pairs this bank's timeline with each later rival. Any two heads are rivals, too.
@@ -282,9 +294,9 @@ class Joiner:
         # A timeline with a lost ORIGIN looks like a fork until it is repaired. Do not record it as one.
         without_origin = {one.number for one in comparison.timelines if one.origin is None}
         pairs = comparison.marks.forks | {pair for pair in seen if pair.later not in without_origin}
-        # Remove obsolete pairs only when every head has a write of its own. An idle head may have been overtaken since
-        # the comparison, by a confirmed write in an older timeline. Shippers and restores read that older timeline only
-        # while FORKS names it, so removing its pair could hide the write.
+        # Keep the obsolete pairs while a head is *idle*, which means that it has no write of its own. Since the
+        # comparison, another shipper may have confirmed a write in an older timeline, which then supersedes the idle
+        # head. That older timeline is read only while FORKS names it, so removing its pair could hide the write.
         if not any(head.is_idle for head in comparison.heads):
             pairs = frozenset(
                 pair for pair in pairs if pair in seen or pair.earlier in head_numbers or pair.later in head_numbers
@@ -344,18 +356,23 @@ class Joiner:
 
 
 def _earlier_ends(comparison: ArchiveComparison) -> tuple[Earlier, ...]:
-    """Build `Origin.earlier` for a new timeline: where each timeline ends, and whether this bank has its writes."""
+    """Build `Origin.earlier` for a new timeline: where each timeline ends, and whether this bank has its writes.
+
+    Start with the records in the newest timeline's ORIGIN, because the comparison may not have read every timeline.
+    Then write a fresh record for each timeline that it has read.
+    """
     previous = comparison.timelines[-1].origin if comparison.timelines else None
     inherited = () if previous is None else previous.earlier
     ends = {one.timeline: attrs.evolve(one, differs=False, is_inherited=True) for one in inherited}
     for timeline in comparison.timelines:
-        if comparison.passes_over(timeline):
+        if comparison.passes_over(timeline):  # This bank was just restored, and the timeline had no base for that.
             ends[timeline.number] = _before_writes_of(timeline, comparison)
             continue
         number = timeline.number
         end = timeline.end
         is_head = timeline in comparison.heads
         lacks_writes = is_head and comparison.forks_from(timeline)
+        # The bank may have taken this head for its own timeline without proof that it has all of the head's writes.
         is_guess = is_head and timeline is comparison.own and not comparison.is_proven(timeline)
         differs = lacks_writes or comparison.relations[number] is Relation.DIFFERS
         ends[number] = Earlier(
@@ -388,19 +405,19 @@ def _reason(comparison: ArchiveComparison, is_damaged: bool) -> str:
     """Say why a timeline begins. The first reason that applies is returned.
 
     - "first": there is no earlier timeline, or only an undamaged timeline 1 that never got a base.
-    - "fork": the new timeline would fork from every head.
+    - "fork": the new timeline would fork from every head. If there is no head, only a bank without a timeline forks.
     - "restore": the bank was restored since the previous timeline, which has raised its `generation`.
     - "damage": the archive is damaged, or an operator has asked for a repair.
     - "restart": the bank has no timeline of its own, or that timeline ends at the bank's current state.
     - "gap": the bank has moved on, and its own timeline cannot be continued from the nodes' logs.
     """
-    last = comparison.own or newest_of(comparison.timelines)
-    if last is None or not (last.has_had_base or last.number > 1 or is_damaged):
+    previous = comparison.own or newest_of(comparison.timelines)
+    if previous is None or not (previous.has_had_base or previous.number > 1 or is_damaged):
         return "first"
     if (comparison.own is None or comparison.heads) and all(map(comparison.forks_from, comparison.heads)):
         return "fork"
-    if comparison.generation > last.generation:
+    if comparison.generation > previous.generation:
         return "restore"
     if is_damaged:
         return "damage"
-    return "restart" if comparison.own is None or last.end.digest == comparison.now.digest else "gap"
+    return "restart" if comparison.own is None or previous.end.digest == comparison.now.digest else "gap"

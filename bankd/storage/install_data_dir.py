@@ -17,8 +17,8 @@ that holds anything else is left unchanged.
 new one:
 
     1. create next/ as above; its META appears in one step
-    2. move every file of the old directory below former-<id of its cluster>/, META last
-    3. move every file of next/ up, META last
+    2. move the data files of the old directory below former-<id of its cluster>/, META last
+    3. move the data files of next/ up, META last
     4. remove next/
 
 A loss of power before the end of step 1 leaves the old directory unchanged, and the next start removes next/. After
@@ -197,7 +197,10 @@ def finish_replacement(disk: Disk, path: Path) -> None:
 
 
 def move_data_dir(disk: Disk, source: Path, target: Path) -> None:
-    """Durably move the files of the data directory `source` to `target`, META last."""
+    """Durably move the data files of the directory `source` to `target`, META last.
+
+    The data files are the content of `_DIRECTORIES`, the `_FILES` and META. Others, such as the shipper's notes, stay.
+    """
     directories = [name for name in disk.listdir(source) if name in _DIRECTORIES]
     for name in directories:
         disk.mkdir(target / name)

@@ -7,9 +7,9 @@ Each payment takes the usual steps (steps.py): a hold in the source cluster, the
 cluster, and then a capture or a release of the hold. The steps are idempotent. So a payment needs no lock if it is in
 two groups, or also has its own workflow.
 
-A group is tried until at least one of its payments ends. It then completes, so that no outcome waits for a stuck
-payment, and leaves the rest to a new group. The rest stays together: after an outage, a workflow for each payment would
-keep Temporal busy for much longer than the outage took.
+A group is tried until at least one of its payments ends. The workflow then completes, so that the finished payments
+report their outcomes without waiting for the others. The unfinished ones continue together in a new group. If each got
+a workflow of its own, an outage would keep Temporal busy for much longer than the outage itself took.
 
 If an unrelated transfer has used the id of a payment's credit, the payment is stuck until an operator acts. Each caller
 that retries it starts another group. To keep these groups from piling up, a group with only stuck payments fails after
@@ -45,7 +45,8 @@ Outcomes = list[Outcome | None]
 GROUP: Final = "bankd.group"
 ROUTE_CHECK: Final = "bankd.route-check"
 
-# The first try is part of a workflow task. Temporal warns if that takes 5 s, and adds events to the history after 8 s.
+# The time limits of a group's first try, and of each later one. The first try is a local activity, and so is part of a
+# workflow task. Temporal warns if such a task takes 5 s, and adds events to the history after 8 s.
 FIRST_TRY_S: Final = 3.0
 LATER_TRY_S: Final = 30.0
 # Temporal considers a worker dead after this multiple of an attempt's time limit. The margin is for busy workers: they
@@ -102,8 +103,9 @@ class GroupWorkflow:
         except FailureError:
             outcomes = await _retry_activity(GROUP, payments, LATER_TRY_S)
         info = workflow.info()
+        # `repeated` tells the caller that an earlier call made the payment. But if this group was tried before, or took
+        # over from a parent group, an earlier try of this same call may have made it. So clear the flag in those cases.
         if info.get_current_history_length() > FIRST_TASK_EVENTS or info.parent:
-            # An earlier attempt of this same call may have paid. The caller must not see that as a duplicate.
             outcomes = [(outcome | {"repeated": False}) if outcome else outcome for outcome in outcomes]
         if rest := [payment for payment, outcome in zip(payments, outcomes, strict=True) if outcome is None]:
             await workflow.start_child_workflow(
@@ -244,7 +246,9 @@ class GroupActivities:
     ) -> dict[Payment, Outcome | Exception]:
         """Try the payments concurrently, and return the result of each payment that was tried.
 
-        During an outage, try one payment at a time, so that the others do not put money on hold in vain.
+        During an outage, first test the route with one payment at a time, so that the others do not put money on hold
+        in vain. If a test meets the outage again, return without trying the rest. If a test succeeds, the outage is
+        over, and the rest are tried concurrently.
         """
         tried = {}
         rest = list(payments)
@@ -271,9 +275,9 @@ class GroupActivities:
         if "error" not in outcome:
             route.outage = ""
         elif outcome["error"]["code"] == Code.INVALID_ARGUMENT.name:
-            # INVALID_ARGUMENT promises that the id is unused, but another group may still pay it, so retry instead.
-            # Only a restore or a worker with the wrong clusters leads here, because callers check a route before its
-            # first group.
+            # INVALID_ARGUMENT would promise the caller that the id is unused. But the payment may also be in another
+            # group, which could still make it. So return an exception, which has it retried. Callers check a route
+            # before its first group, so only a restore or a worker with the wrong clusters leads here.
             return ValueError(outcome["error"]["message"])
         return outcome
 

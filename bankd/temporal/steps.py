@@ -61,7 +61,7 @@ async def settle(run: Callable[[Step], Awaitable[Outcome]]) -> Outcome:
     if "error" in held:
         return held
     credited = await run("credit")
-    if "error" in credited:
+    if "error" in credited:  # The payment ends with the credit's error, unless the release has an error of its own.
         return credited | await run("release")
     return held | await run("capture")
 
@@ -113,12 +113,17 @@ async def _hold(clusters: Clusters, payment: Payment) -> Outcome:
         if (hold := await bank.get_hold(payment.tx_id)) and Payment.of_hold(hold, payment.source_cluster) == payment:
             raise
         return _failed(error)
-    # The caller sees `repeated` only if an earlier run has already finished the payment.
+    # `done.repeated` only says that an earlier run placed the hold. The payment counts as repeated if that run has also
+    # finished it, so that nothing is held any more.
     return {"exponent": exponent, "repeated": done.repeated and not (await _get_hold(bank, payment)).held}
 
 
 async def _credit(clusters: Clusters, payment: Payment) -> Outcome:
-    """Pay the target account. The transfer is not forced, so the account's own rules may refuse it."""
+    """Pay the target account. The transfer is not forced, so the account's own rules may refuse it.
+
+    If the hold was released, block the credit instead, and fail with HoldNotOpen. But an earlier run may have sent the
+    credit before that release. It then cannot be blocked, and is submitted again to get its recorded outcome.
+    """
     bank = clusters.banks[payment.target_cluster]
     tx_id = credit_id(payment.tx_id, payment.source_cluster)
     settlement = settlement_account(payment.source_cluster, payment.currency)
@@ -138,8 +143,8 @@ async def _credit(clusters: Clusters, payment: Payment) -> Outcome:
 async def _block_credit(bank: BankClient, settlement: str, tx_id: str) -> bool:
     """Record a refusal under the credit's id, so that a delayed credit cannot take effect.
 
-    Return whether the credit is blocked. If the id is already used by a leg from the settlement account, that leg may
-    be the credit itself, so return False. Any other use of the id blocks the credit just as a refusal does.
+    Return True if the id now has that refusal, or if an unrelated transaction has used it. Return False if the id has
+    a leg from the settlement account, because that leg may be the credit itself.
     """
     try:
         # This check always fails, because the available amount is never negative.

@@ -22,9 +22,11 @@ An unquoted comma can turn one amount into two cells and still leave a row of th
   suspicious only in some currencies, so the caller asks for that check with `find_column_split_at_thousands`.
 - `find_split_amounts_by_row` reports each row that seems to contain an unquoted 1,250.00.
 
-Two quotes that are typed as ditto marks swallow a row, and are an error, too (see `typing_slips`). All these checks are
-heuristics. --expect-total turns off the checks for mistakes that would also change the sum of the file.
-`layout.suspicion` adds a hint about that flag to an error message.
+A person may type a lone quote as a ditto mark. CSV takes all text up to the next such quote for one cell, so a row
+would be lost. That is an error, too (see `typing_slips`).
+
+All these checks are heuristics. With --expect-total (`has_total`), the caller checks the sum of the file, so the checks
+for mistakes that would change the sum are turned off. `layout.suspicion` adds a hint about that flag to a message.
 """
 
 import csv
@@ -138,6 +140,7 @@ def find_split_amounts_by_row(text: str, header: Header, layout: Layout, ignored
     if header.separator != "," or layout.is_ledger_export:
         return messages
     for position, (column, next_column) in enumerate(pairwise(header.keys)):
+        # The second half of a split amount lands in the next column. Check that column if it is named and optional.
         may_be_split = column in layout.amounts and column not in ignored and next_column not in ("", *layout.required)
         if may_be_split and _COMMA_IN_NUMBER.search(text):  # Most files have none, and are not read again.
             read_pairs = partial(pairs_at, position, text, header)
@@ -380,13 +383,16 @@ def is_blank(cells: Sequence[str]) -> bool:
 
 
 def find_shape_error(line: int, cells: Sequence[str], header: Header, layout: Layout, *, has_total: bool) -> str | None:
-    """Return what is wrong with a row's position or its number of cells, or with a value in an unnamed column."""
+    """Return what is wrong with the shape of a row, or None.
+
+    A row above the header must be a title, and must not look like data. A row below the header must have the right
+    number of cells, and no value in a column without a name.
+    """
     keys = header.keys
     if line < header.line:
-        # A row above the header is a title only if it fills fewer cells than a data row, which fills `cells_min`.
-        # That is the number of required columns: three in a file of payments. A file of accounts requires only one
-        # column, so even a title of one cell would count as data. There `cells_min` is raised to two if the header has
-        # a second known column, such as the balance.
+        # A row looks like data if it fills at least `cells_min` cells. That is normally the number of required columns,
+        # such as three in a file of payments. But a file of accounts requires only one, so every title would look like
+        # data. There, `cells_min` is two if the header has a second known column, such as the balance.
         cells_min = max(len(layout.required), min(len(known_columns(keys, layout)), 2))
         is_title = sum(not is_blank(cell) for cell in cells) < cells_min and not fills_required(cells, keys, layout)
         message = f"{layout.item} cannot stand above the column names, which are in line {header.line}"
@@ -394,8 +400,9 @@ def find_shape_error(line: int, cells: Sequence[str], header: Header, layout: La
     if len(cells) == len(keys) and "" not in keys:
         return None
     named = [position for position, key in enumerate(keys) if key]
-    # Extra empty cells count as padding only if the last column is required. Otherwise a comma in a text could have
-    # shifted an id or an account without changing the sum, so --expect-total would not notice.
+    # With --expect-total, a row may be *padded*: end in extra empty cells. That needs a required last column. If the
+    # last column may be empty, an unquoted comma in a text could have pushed its empty cell out, and shifted an id or
+    # an account. The sum would stay the same, so --expect-total would not notice.
     is_padded = len(cells) > len(keys) and is_blank(cells[len(keys) :]) and keys[-1] in layout.required
     # A row must reach the last named column, and must not be wider than the header.
     has_right_width = named[-1] < len(cells) <= len(keys)

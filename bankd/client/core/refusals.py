@@ -57,8 +57,9 @@ def recorded_error(row: Transfer, reason: Reason, legs: Sequence[Transfer] = (),
     `cause` replaces the default explanation, if the caller knows more than the row records.
     """
     chain = chain_of(row, legs) if reason is Reason.INSUFFICIENT_FUNDS else [row]
-    # If the last leg of a waterfall lacks `to_ceiling`, it takes all that is left, so the source needed the whole
-    # amount. Drop the row's caps, or the error would say that only "up to" that amount was needed.
+    # A leg with `to_ceiling` may pay less than its amount, so its error says that "up to" that amount was needed. But
+    # if the last leg of the waterfall lacks `to_ceiling`, that leg takes all that is left, and the source needed the
+    # whole amount. In that case, word the error as for a row without caps.
     if chain[0].to_ceiling and not chain[-1].to_ceiling:
         row = attrs.evolve(row, to_ceiling=False, at_most=None)
     metadata = _ids(row)
@@ -177,8 +178,9 @@ def _has_shortfall(row: Transfer, reason: Reason, legs: Sequence[Transfer]) -> b
         return False
     if not row.to_ceiling:
         return True
-    # Only the last leg of a waterfall tells whether the whole amount was needed. If later legs exist but are not at
-    # hand, assume that it was, as in the waterfalls that `bankd.client.legs.waterfall` builds.
+    # The row is in a waterfall, which needs the whole amount only if its last leg lacks `to_ceiling`. If `legs` had
+    # shown that, `recorded_error` would have cleared the row's `to_ceiling`. If the later legs are not at hand, assume
+    # that the whole amount was needed, as it is in the waterfalls that `bankd.client.legs.waterfall` builds.
     return not legs and row.leg < row.legs
 
 
@@ -204,7 +206,11 @@ def limit_metadata(row: Transfer, use: LimitUse) -> dict[str, str]:
 
 
 def limit_cause(row: Transfer, use: LimitUse) -> str:
-    """Explain VELOCITY_EXCEEDED: how much of the limit was used, and when the limit resets."""
+    """Explain VELOCITY_EXCEEDED: how much of the limit was used, and when the limit resets.
+
+    A limit may cap both the number of payments and their sum, and the record does not say which cap refused the row.
+    The message blames the number if that was used up, or if the sum still had room. Otherwise it blames the sum.
+    """
     limit = use.limit
     account, way = (row.source, "outgoing") if limit.direction == "out" else (row.target, "incoming")
     payments = f"{use.count} of its limit of {limit.count} {way} payments a {limit.period}"
@@ -254,7 +260,7 @@ def currency_cause(row: Transfer, currencies: Mapping[str, str]) -> str:
 
 
 def _lack_of_funds(row: Transfer, chain: Sequence[Transfer], *, is_limited: bool) -> str:
-    """Explain INSUFFICIENT_FUNDS."""
+    """Explain INSUFFICIENT_FUNDS. In a chain of several sources, `row.available` is their combined figure."""
     needed, unit = _needed(row), _unit(row)
     if not row.continues or chain[0].to_ceiling:  # A waterfall has only one source.
         who_had = f"{row.source} had"

@@ -3,12 +3,15 @@
 A transaction is validated and encoded in the task of its caller, so an invalid one never joins a batch. A request is
 the concatenation of its encoded transactions, which is how protobuf encodes a repeated field.
 
-A response has only the outcome of each transaction (`TransactionDone`). So the client builds the results from the legs
-that it has sent, as the ledger records them: each leg becomes a *row* of the history, represented by `Transfer`. A
-single leg has the id of its transaction, and several have ids such as "order-7#2" (K23 in docs/reference/rules.md).
-For speed, a row is filled in as an `unfrozen_transfer`, and then frozen by a change of its class.
+The first part of this module builds requests. There, a *row* is an item of a batch (batches.py): one caller's whole
+transaction, as a `TransactionRow`. A `TransactionBatch` is the request with several of them. `FastTransaction` is a
+shortcut around both, for a single transaction of plain transfers.
 
-A `TransactionRow` is something else: one caller's transaction as an item of a batch (batches.py).
+The second part, from `_result` on, builds the results. A response has only the outcome of each transaction
+(`TransactionDone`), so the client takes the rest from the legs that it has sent. There, and in
+`FastTransaction._decode`, a *row* is what the ledger's history records for one leg, represented by `Transfer`. A single
+leg has the id of its transaction, and several have ids such as "order-7#2" (K23 in docs/reference/rules.md). For speed,
+such a row is filled in as an `unfrozen_transfer`, and then frozen by a change of its class.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -121,7 +124,7 @@ class FastTransaction(NamedTuple):
 
     def call(self) -> ClientCall[list[Transaction]] | None:
         """Return the call if this is certainly a valid transaction of several transfers. Otherwise return None."""
-        if len(self.legs) == 1:  # Its row has the id of the transaction, and no number (K23).
+        if len(self.legs) == 1:  # `_decode` numbers the ids of all legs, but a single leg gets no number (K23).
             return None
         if (body := encode_fast_transaction(*self)) is None:
             return None
@@ -131,6 +134,7 @@ class FastTransaction(NamedTuple):
         return TransactionRow.batch([transaction_row(self.legs, self.tx_id, self.memo, self.reference, None, None)])
 
     def _decode(self, body: bytes) -> list[Transaction]:
+        """Build the result of a plain success directly. Leave any other response to the general decoder."""
         if (committed := decode_committed_transaction(body)) is None:
             return self.batch().decode(body)
         index, time_ns, exponents = committed
@@ -278,7 +282,7 @@ def batches(
 
 
 def gather(rows: Iterable[TransactionRow], legs_max: int) -> Iterator[TransactionBatch]:
-    """Yield requests that have at most `legs_max` legs, or a single transaction."""
+    """Yield batches of at most `legs_max` legs and REQUEST_BYTES_MAX. A larger transaction gets a batch of its own."""
     gathered: list[TransactionRow] = []
     legs = size = 0
     for row in rows:
@@ -310,11 +314,14 @@ def _numbered_row(number: int, request: TransactionRequest, make_id: Callable[[]
 def _result(sent: commands.Transaction, done: TransactionDone, exponents: Mapping[str, int]) -> Transaction:
     """Build a transaction's result from its request and its outcome. Raises ProtocolError if the two do not fit.
 
-    There are three outcomes. `done.reason` is OK for a success, None for an id conflict, and anything else for a
-    refusal. In a refusal, one row gets that reason, and all other rows get OTHER_LEG_REFUSED.
+    `done.reason` tells three outcomes apart:
 
-    `done.leg` is the refused or differing leg, counted from 1, or else 0. `done.beyond`, if not empty, says how much
-    each leg took in excess of its hold. `exponents` has the decimal places of each currency.
+    - OK: a success. `done.amounts`, if not empty, says how much each leg moved, reserved or released.
+    - None: an id conflict. `done.leg` is the leg that differs from the record, counted from 1, or 0 if it names none.
+    - Any other reason: a refusal. The row of leg `done.leg` gets that reason, and the others get OTHER_LEG_REFUSED.
+
+    `done.beyond`, if not empty, says how much each leg took in excess of its hold. `exponents` has the decimal places
+    of each currency.
     """
     reason, count = done.reason, len(sent.legs)
     if done.beyond and len(done.beyond) != count:
@@ -380,6 +387,7 @@ def _rows(
         row = unfrozen_transfer(row_id, leg.source, leg.target, leg.amount, status, index, time_ns)
         if count > 1:
             row.leg, row.legs = number, count
+        # The row of a new, plain transfer is complete already. Any other has more fields to fill in.
         if leg.values or sent.values or done.repeated or leg.kind is not _TRANSFER:
             _add_request(row, leg, sent, exponents)
             row.repeated = done.repeated
@@ -393,7 +401,11 @@ def _rows(
 
 
 def _add_request(row: Any, leg: Leg, sent: commands.Transaction, exponents: Mapping[str, int]) -> None:
-    """Copy the arguments of a leg into its row, which is not frozen yet."""
+    """Copy the arguments of a leg into its row, which is not frozen yet.
+
+    A row's `amount` is the money that it moves. A leg that moves none, or that may move less than it names, has the
+    amount of its request in `asked`.
+    """
     row.kind = kind = leg.kind
     values = {**sent.values, **leg.values} if sent.values else leg.values
     if values:
@@ -437,8 +449,9 @@ def _add_effect(row: Any, leg: Leg, amount: int) -> None:
 def _add_beyond(row: Any, beyond: int) -> None:
     """Complete the row of a capture with `beyond_hold`. `beyond` is the part of its amount that no hold covered.
 
-    A capture that took nothing from the hold is not one of the hold's rows, so it has the id only in `named_hold` (rule
-    K63). Any other capture that exceeded the hold has emptied it (rule K62).
+    A capture took nothing from its hold if it did not succeed, or if its whole amount was beyond the hold. It is then
+    not one of the hold's rows, so the hold's id moves to `named_hold` (rule K63). Any other capture that exceeded the
+    hold has emptied it (rule K62).
     """
     row.beyond = beyond
     if row.status is not _COMMITTED_OK or beyond == row.amount:

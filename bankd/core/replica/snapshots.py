@@ -7,11 +7,13 @@ ledger that later entries do not change, so that it can be written in the backgr
     the driver has written it               `SnapshotSealed`: it can be sent to followers, and the log is compacted
     the driver could not write it           `SnapshotFailed`: the next try is when the next snapshot is due
 
-Snapshots are due at the same indexes on every node (`snapshot_policy`). They are written one at a time. If another one
-becomes due meanwhile, its state is frozen immediately and written next. If a third one becomes due before that, it
-replaces the second. So a slow disk skips snapshots, but never takes them at other indexes. Requested snapshots, and
-replacements for a damaged newest one, have the state at the time when they start. These extra snapshots do not shift
-the indexes at which the regular ones are due.
+*Regular* snapshots are due at the same indexes on every node (`snapshot_policy`). The applier, which applies committed
+entries to the ledger, stops at such an index until the state is frozen. Snapshots are written one at a time. If another
+one becomes due meanwhile, its state is frozen immediately and written next. If a third one becomes due before that, it
+replaces the second. So a slow disk skips regular snapshots, but never takes them at other indexes.
+
+An *extra* snapshot is taken when a call requests one, or when the newest one is damaged. It has the state at the time
+when it starts, and does not shift the indexes at which the regular ones are due.
 
 Writing a snapshot also *spills* the oldest transfers: it writes them to immutable history files. Once the snapshot is
 durable, `forget` evicts them from memory, in steps. The next snapshot is written only after that. So no transfer is
@@ -66,18 +68,18 @@ class Snapshots:
 
     @property
     def is_due(self) -> bool:
-        """Whether a state must be frozen, or a snapshot can start."""
-        if self._applier.distance_left <= 0:  # The applier has stopped at an index where the policy wants a snapshot.
+        """Whether `take` has work: to freeze the state for a regular snapshot, or to start a snapshot that waits."""
+        if self._applier.distance_left <= 0:  # The applier has stopped at the index of a regular snapshot.
             return True
         is_wanted = self._next is not None or self._newest_is_lost or (bool(self._calls) and self._is_asked_for)
         return is_wanted and self._can_begin
 
     @property
     def would_shorten_start(self) -> bool:
-        """Whether applying the entries since the newest snapshot is a large part of the startup time."""
+        """Whether a new snapshot would make the next start noticeably faster, because fewer entries are replayed."""
         ledger = self._applier.ledger
         index = LogIndex(0) if self.newest is None else self.newest.index
-        # Estimate the work in rows (transfers): replaying an entry costs as much as ENTRY_ROWS of them.
+        # The unit of work is one row, such as a transfer. Each entry costs ENTRY_ROWS more, besides its own rows.
         replayed = ledger.rows_since(index) + ENTRY_ROWS * (ledger.applied_index - index)
         loaded = ledger.account_count + ledger.open_hold_count  # A start loads these rows even with a new snapshot.
         return replayed >= max(REPLAYED_ROWS_MIN, loaded // 4)
@@ -107,7 +109,11 @@ class Snapshots:
             self._calls.append((index, call))
 
     def take(self, ledger: Ledger) -> SnapshotDue | None:
-        """Freeze the state if a snapshot is due, and return the next snapshot to write if none is in progress."""
+        """Return the snapshot that the driver must write now, or None if it has to wait. Call this only if `is_due`.
+
+        At the index of a regular snapshot, first freeze the state into `_next`, so that the applier can go on. Then, if
+        a snapshot can begin, start `_next`. If that is empty, start an extra snapshot of the present state.
+        """
         if self._applier.distance_left <= 0:
             self._next = self._freeze(ledger)
             self._applier.schedule_next_snapshot()
@@ -208,7 +214,7 @@ class Snapshots:
         self._calls = [(index, call) for index, call in self._calls if call.deadline_ns > now_ns]
 
     def refuse_all(self, refusal: Refusal, answer: AnswerCall) -> None:
-        """Refuse the calls that wait, and drop the queued snapshot, because its state must not be saved."""
+        """Refuse the calls that wait, and drop the queued snapshot. This is for a state that must not be saved."""
         self.refuse_calls(refusal, answer)
         self._next = None
 

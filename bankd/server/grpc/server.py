@@ -41,8 +41,9 @@ MESSAGE_BYTES_MAX: Final = 64 * 2**20
 
 CONNECTIONS_MAX: Final = 10_000  # the connections of callers at each of the two addresses, plain and TLS
 UNTRUSTED_SHARES: Final = 2  # connections without rights get this many shares of the memory (server/process/memory.py)
-# The size of a share, divided by this, is the limit of TLS connections. It lets them take 8 shares in all, at 64 KiB
-# each. One connection was measured to take 31 KiB, and 86 KiB after large messages.
+# TLS connections may take 8 shares in all, and each counts as 64 KiB. So their limit is 8 * share / 64 KiB, which is
+# the size of a share divided by this constant. One connection was measured to take 31 KiB, and 86 KiB after large
+# messages.
 TLS_CONNECTION_SHARE_BYTES: Final = 64 * 2**10 // 8
 FILES_RESERVED: Final = 512  # file descriptors for the connections to the nodes, the pages and the process itself
 
@@ -155,7 +156,8 @@ def listen(
 ) -> None:
     """Listen for callers in plain text and with TLS.
 
-    `plain` and `encrypted` each have the key in the configuration and the address, which is "" if there is none.
+    `plain` and `encrypted` are each a pair: the key of the setting, and its address. The plain address is skipped if it
+    is "", and the encrypted one if there is no `certificate`.
 
     Raises:
       AddressUnusable: an address cannot be used. The message says why, and what to do.

@@ -7,9 +7,11 @@ Responses are never compressed.
 The handler enforces the deadline of a unary call, because only it knows whether the call took effect. All other calls
 end here with DEADLINE_EXCEEDED, less than two seconds after their deadline.
 
-Each open call is charged for the memory of its headers and its buffered request. A call is *untrusted* until its token
-is known to be valid, which its `Standing` says (rights.py). Untrusted calls have a separate memory budget and tighter
-limits, so that they cannot crowd out authenticated ones.
+A call's `Standing` (rights.py) is HAS_RIGHTS if its token is valid or none is required, UNDECIDED while the token is
+being checked, and REFUSED if it is missing or invalid. In the last two cases the call is *untrusted*.
+
+Each open call is charged for the memory of its headers and its buffered request. Untrusted calls have a separate memory
+budget and tighter limits, so that they cannot crowd out authenticated ones.
 """
 
 import logging
@@ -241,6 +243,7 @@ class Call(Stream):
     # What the client sends
 
     def begin(self, fields: Fields) -> None:
+        """Handle the request's headers: find the method, check the token, and charge the call for its memory."""
         try:
             head = read_head(fields)
         except HeadTooLarge:
@@ -265,6 +268,11 @@ class Call(Stream):
             self._reserve_memory(CALL_BYTES + FIELDS_MEMORY * head.size_bytes)
 
     def receive(self, data: bytes) -> None:
+        """Handle a piece of the request's body.
+
+        Usually it is the whole request, and goes straight to the handler. Otherwise it is buffered, within the limits
+        on size and memory. A streaming method then gets each message as it is complete, and a unary one at the end.
+        """
         size = len(data) - PREFIX_BYTES
         if self.client_ended and not self._received and size >= 0 and PREFIX.unpack_from(data) == (False, size):
             self._handle(data[PREFIX_BYTES:])  # the usual case: one whole uncompressed message
@@ -296,15 +304,18 @@ class Call(Stream):
     def check(self, age_s: int) -> None:
         """Enforce the deadline and the timeouts. `age_s` may be up to a second too high, hence the `- 1`.
 
-        A call fails at its deadline, unless it is a unary call that its handler already has. It also fails if its
-        request takes too long to arrive, for which untrusted calls have a shorter limit. If response data is still
-        unsent, a late call, or an untrusted one past that limit, is reset instead.
+        A call is *late* after its deadline. An untrusted call is *slow* after UNTRUSTED_S_MAX. The first of these rules
+        that applies ends the call:
+
+        1. A late or slow call with unsent response data is reset, because a status cannot follow a part of a message.
+        2. A late call fails. The exception is a unary call that its handler already has, which the handler must end.
+        3. A call whose request is incomplete fails if it is slow, or has lasted REQUEST_S_MAX.
         """
         is_late = self.timeout_s is not None and age_s - 1 >= self.timeout_s
-        # For its first UNTRUSTED_S_MAX seconds, a call is not timed out for lack of rights.
+        # A younger call cannot be slow, so treat it as trusted without looking up its rights.
         standing = self._standing() if age_s > UNTRUSTED_S_MAX else Standing.HAS_RIGHTS
         is_untrusted_and_slow = standing is not Standing.HAS_RIGHTS
-        if self.unsent and (is_late or is_untrusted_and_slow):  # a status cannot follow a part of a message
+        if self.unsent and (is_late or is_untrusted_and_slow):
             self.connection.reset(self, ErrorCode.CANCEL)
         elif is_late and (self.is_long_lived or not self.client_ended):
             self.fail(self._service.too_late)
@@ -369,6 +380,7 @@ class Call(Stream):
             self.end()
 
     def _handle(self, message: bytes) -> None:
+        """Pass one request message to the handler. A unary call then frees its request and its metadata."""
         # Join repeated headers only now. A few bytes of HPACK can expand to large fields, and the client might never
         # send a request.
         if self._repeating:
@@ -414,6 +426,7 @@ class Call(Stream):
             self.fail(Status(Code.UNIMPLEMENTED, why))
             return None
         inflater = zlib.decompressobj(_EITHER_FORMAT)
+        # A refused caller gets the lower limit. Exceeding only that limit is reported as a lack of rights.
         bytes_max = (
             UNTRUSTED_REQUEST_BYTES_MAX if self._standing() is Standing.REFUSED else self._service.request_bytes_max
         )

@@ -4,6 +4,9 @@ The id index finds the row of an old transfer by its id. A *segment* is one immu
 some consecutive history files. It has a Bloom filter (id_filter.py), and a table sorted by hash (id_table.py). The
 table has a record for each id, and a *link* for each row that refers to an earlier id, such as a reversal.
 
+An id is hashed to 16 bytes, its *long hash*. A link stores all of it, and the record of an id only the first 8 bytes,
+the *short hash*.
+
 Only the filter and the directory (the file's table of contents) are in memory. Hashes are spread evenly, so the table
 is cut into buckets by their highest bits, and a look-up reads one bucket of 3 to 6 KB. A segment is written part by
 part, and each part has its piece of the filter. So a merge takes the memory of one part, however large the segment is.
@@ -16,14 +19,13 @@ part, and each part has its piece of the filter. So a merge takes the memory of 
 
     bucket     u32 how many links · their records · the records of ids
 
+Each bucket and each piece of the filter has its own checksum, and the code calls both a *block*. Blocks are numbered in
+the order of the file. Only `filter_blocks` and BLOCK_BYTES mean something else: the 64-byte cells of the Bloom filter.
+
 A segment is never sent to other nodes, and is rebuilt if it is deleted. It holds nothing that is specific to a cluster,
 so a restored node can copy it. Its file is called `<first file>-<last file><suffix of these files>.ids`.
 
 A segment of references has no links, the pieces of its filter are empty, and its name ends in `.references.ids`.
-
-In the code, a *block* of the file is a unit with its own checksum: a bucket, or a piece of the filter. `filter_blocks`
-is unrelated, and counts the 64-byte blocks of the Bloom filter. A *long hash* is the 16-byte hash of an id. A link
-stores all of it, and the record of an id only the first 8 bytes.
 """
 
 from __future__ import annotations
@@ -48,8 +50,8 @@ from bankd.storage.history.id_table import ID, ID_BYTES, LINK, LINK_BYTES, UUID_
 from bankd.values import late_numpy as np
 
 FORMAT: Final = 8  # a segment with another number is from another build, and is rebuilt
-# The format of a segment of references that also indexes labels. Programs up to 0.4.0 index no labels, and write such
-# segments with FORMAT. If they find one with this number, they rebuild it.
+# A segment of references has this format if it also indexes labels. Programs up to 0.4.0 index no labels, and write
+# their segments of references with FORMAT. They do not know this number, and so rebuild a segment that has it.
 FORMAT_WITH_LABELS: Final = 9
 BUCKET_RECORDS_MIN: Final = 256
 # With larger parts the allocator would unmap each array after use, and a merge would spend its time on page faults.
@@ -264,7 +266,10 @@ class Segment:
         return rows
 
     def part(self, number: int, parts: int) -> Table:
-        """Divide all hashes into `parts` equal ranges, a power of two, and read the records in range `number`."""
+        """Divide all hashes into `parts` equal ranges, and read the records in range `number`.
+
+        `parts` is a power of two. It is the part count of the segment that a merge is writing, not of this one.
+        """
         first_bucket = number * self._buckets // parts
         last_bucket = ((number + 1) * self._buckets - 1) // parts
         first_block = self._block_of(first_bucket)

@@ -10,6 +10,8 @@ Terms:
 - A *row* is one recorded transfer, numbered from the bank's first one. Rows in history files are called *spilled*.
 - A file stores its rows in *blocks* of ROWS_MAX. A *run* is a series of rows with the same log index and time.
 - A *page* is one response to a list query. It is collected in *parts*, each from memory or from the files.
+- A *scan* is a query whose filters may reject nearly all rows (core/ledger/reads/plan.py).
+- The *change feed* lists rows and account openings in log order (core/ledger/reads/changes.py).
 - To *sift* is to prefilter thousands of rows at once with numpy (core/ledger/reads/sieve.py).
 """
 
@@ -77,7 +79,8 @@ STORED_BYTES_MAX: Final = 256 << 10  # the limit for the undecoded blocks in one
 # The blocks that one step of a page reads, so that most pages need only one step. A scan is long and keeps other reads
 # waiting, so it reads only BLOCKS_STEP.
 PAGE_BLOCKS_STEP: Final = 32
-BLOCKS_MAX: Final = 1_000  # for one part of a page: an account's transfers may each be in another block
+# The most blocks that one part of a page reads. It is large, because each of an account's rows may be in another block.
+BLOCKS_MAX: Final = 1_000
 SIFTING_PAUSES: Final = 12  # pauses after each sifting step, to leave the GIL to writes; other reads continue
 NEAR_ROWS: Final = 128  # For rows that are this close, decoding their whole block is quicker.
 ROWS_PER_BLOCK: Final = 10  # looking at this many rows takes as long as reading one block
@@ -145,7 +148,11 @@ class HistoryFiles:
         return self.block_of(row).transfer(row)
 
     def alone(self, row: int) -> SpilledTransfer | None:
-        """Decode a single row. Return None if `block_of` is cheaper: the block is cached, or the last row was near."""
+        """Decode one row without the rest of its block, or return None if the caller should use `block_of` instead.
+
+        The whole block is cheaper if it is cached. It also is if the previous call asked for a nearby row, because more
+        rows of that block are then likely to follow.
+        """
         is_near = abs(row - self._last_row) < NEAR_ROWS
         self._last_row = row
         if is_near or (self._block is not None and row in self._block):
@@ -160,7 +167,7 @@ class HistoryFiles:
         return {row: alone.get(row) or self.transfer(row) for row in rows}
 
     def requests(self, rows: Sequence[int]) -> list[tuple[str, RecordedRequest]]:
-        """Return requests with their ids. The rows ascend."""
+        """Return the recorded requests to open an account, each with its id. `rows` must be in ascending order."""
         files = of_kind(self.listed, RowKind.REQUESTS)
         loaded = []
         block = None
@@ -311,7 +318,11 @@ class _SpilledPart:
     """Reads, step by step, the part of a result page that comes from history files."""
 
     def __init__(self, files: HistoryFiles, wanted: PageWanted) -> None:
-        """Find the range of rows, and read the first step. This blocks."""
+        """Prepare the search, and do its first step. This blocks.
+
+        The preparation narrows the range of rows. For the first page of an account's history, it also looks up the
+        balance at which that page starts.
+        """
         self._files = files
         self._plan = wanted.plan
         self._ids = wanted.ids
@@ -323,15 +334,17 @@ class _SpilledPart:
         if wanted.wants_balance and wanted.number is not None:
             # Find the balance where the page starts. If the newest rows come first, that is at the end of the range.
             last = files.last_before(wanted.number, end if wanted.query.newest_first else begin, oldest)
-            # Without an earlier row, the account still has its opening balance. The row -1 then gives an `end` of 0.
+            # Without an earlier row, the account still has its opening balance.
             last_row, self._balance = last or (-1, wanted.opening)
             if wanted.query.newest_first:
-                end = last_row + 1  # The later files need not be searched again.
+                # The account has no later row in the range, so end the search there. With the row -1, nothing is left.
+                end = last_row + 1
         self._part = Part(self._plan, in_page_order(wanted.query, max(begin, oldest), end))
         self._candidates = Search(files, self._plan, wanted.ids, wanted.reversed_in_memory).rows(self._part.window)
         self._rows_read = 0
-        # If the query filters only by kind and status, these two sets decide a match. Otherwise `_kinds` is empty. A
-        # row's reason is one byte, so `range(256)` accepts every row.
+        # These two sets are for the fast path of `_read_row`. `_kinds` has the kinds that the query accepts. It is
+        # empty, which turns the fast path off, if the query filters by more than kind and status. A row's status is
+        # stored as its reason, in one byte. So `_reasons` has the accepted reasons, and `range(256)` accepts all.
         self._kinds = deciding_kinds(evolve(wanted.query, statuses=()))
         self._reasons = reasons_of(wanted.query.statuses) if wanted.query.statuses else range(256)
         self._transfers: list[SpilledTransfer] = []
@@ -340,7 +353,7 @@ class _SpilledPart:
         self.read_some()
 
     def read_some(self) -> None:
-        """Do one step. This blocks."""
+        """Test candidates until this step's work is used up, or the part is done. This blocks."""
         work_max = min(self._work + (BLOCKS_STEP if self._plan.is_scan else PAGE_BLOCKS_STEP), BLOCKS_MAX)
         for candidate in self._candidates:
             if isinstance(candidate, Passed):  # The search has come this far without another candidate.
@@ -363,7 +376,9 @@ class _SpilledPart:
     def _read_row(self, row: int, balance: int) -> None:
         """Test a candidate row, and add it to the page if it matches.
 
-        The fast path accepts a row by its kind and status alone. All other rows go through the query's full filters.
+        `balance` is that of the query's account after this row. The fast path accepts a row by its kind and status
+        alone. It has two branches, because the row is either decoded singly, or read from its block. A row that the
+        fast path does not accept goes through the query's full filters.
         """
         self._rows_read += 1
         alone = self._files.alone(row)
@@ -398,8 +413,8 @@ class _SpilledPart:
     def _is_hidden(self, spilled: SpilledTransfer) -> bool:
         """Whether a tenant must not see this row. If it were filtered out later, the short page would reveal it.
 
-        `within` has the account prefixes that the tenant may read. Only a leg that may move less than its amount
-        (LOWERING_FLAGS) is hidden here.
+        A *tenant* is a caller that may read only the account prefixes in `within`. Only a leg that may move less than
+        its amount (LOWERING_FLAGS) is hidden here.
         """
         within = self._plan.query.within
         ids = self._ids
@@ -444,17 +459,20 @@ def _last_row(files: HistoryFiles, index: LogIndex) -> LastRow | None:
 
 
 def _with_offsets(files: HistoryFiles, rows: list[int], read: PageRead, end: int) -> Work[PageRead]:
-    """Add what the change feed needs: each row's offset within its log entry, and the position to resume from."""
+    """Add what the change feed needs: each row's offset within its log entry, and the position to resume from.
+
+    `rows` are the numbers of `read.transfers`, and `end` is the end of the range that was searched. An offset is the
+    distance of a row from the first row of its entry, so that first row is looked up once for each entry.
+    """
     # The feed resumes after the last row that was examined, so that row needs an offset, too.
     last = (end if read.end.next_row is None else read.end.next_row) - 1
     index = LogIndex((yield from io_step(partial(files.index_of, last))))
     rows = [*rows, last]
     indexes = [*[transfer.record.index for transfer in read.transfers], index]
-    row_of_entry = dict(zip(indexes, rows, strict=True))  # any of its rows
-    first_rows = dict[int, int]()
+    row_of_entry = dict(zip(indexes, rows, strict=True))  # by log index: one row of that entry
+    first_rows = dict[int, int]()  # for each of those rows: the first row of its entry
     for step in _rows_by_step(row_of_entry.values()):
         first_rows.update((yield from io_step(partial(files.first_rows_of_entries, step))))
-    # An offset is the distance of a row from the first row of its entry.
     *offsets, last_offset = [row - first_rows[row_of_entry[entry]] for row, entry in zip(rows, indexes, strict=True)]
     return attrs.evolve(read, places=tuple(offsets), end_position=(index, last_offset + 1))
 

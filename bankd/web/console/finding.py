@@ -131,16 +131,20 @@ async def find_named(
 async def _look_up_below_prefixes(
     bank: BankClient, name: str, keep: Callable[[Account], bool], limit: int, time_share: float
 ) -> Found[Account]:
-    """Skip from one top-level prefix to the next, and list the accounts in which `name` directly follows the prefix."""
+    """Find the accounts in which `name` directly follows a prefix, such as `wallet:ann`, without scanning all ids.
+
+    Each round reads a small page of ids, only to learn their prefixes. For each prefix, it then lists the accounts that
+    begin with that prefix and the name. The next round skips all ids that have the page's last top-level prefix.
+    """
     # Digits sort before the colon, so `ann1`, `ann2` and so on could fill the page before `ann:paid`. That is why the
     # name is also looked up with a colon appended.
     spellings = {name, f"{name}:", name.lower(), f"{name.lower()}:"}
 
     async def read(after: str, count: int) -> tuple[Sequence[Account], str]:
         page = await bank.list_accounts(after=after, limit=ROWS)
-        # Collect the top-level prefix of each id on this page. The other ids below the page's last prefix will be
-        # skipped, so the last id also gives its longer prefixes: `shop:credit:42` gives `shop:` and `shop:credit:`.
         prefixes = {one.account.partition(":")[0] + ":" for one in page.accounts if ":" in one.account}
+        # The ids that the next round skips are never seen, so take the page's last id as a sample of them, and search
+        # below all of its prefixes. For example, `shop:credit:42` gives `shop:` and `shop:credit:`.
         prefixes.update(accumulate(f"{part}:" for part in page.next_after.split(":")[:-1]))
         rows: dict[str, Account] = {}
         if not after:

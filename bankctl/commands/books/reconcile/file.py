@@ -74,28 +74,32 @@ def layout_with(fees: Fees) -> Layout:
 
 @attrs.define
 class FileReader:
-    """Reads one file for an account with this currency, and collects the warnings for the user."""
+    """Reads the file that is compared with one account, and collects the warnings for the user."""
 
-    currency: Currency
+    currency: Currency  # the account's currency
     skips_other_currencies: bool
     fees: Fees
     booked: Collection[str]  # the references in the ledger
     evidence: Evidence = attrs.Factory(Evidence)  # what can decide the sign convention of a column
-    codes: Collection[str] = ()  # of all currencies of the bank
+    codes: Collection[str] = ()  # the codes of all currencies in the ledger
     warnings: list[str] = attrs.Factory(list)
-    # Set by `read`; suggests --minus flags that would match more rows.
+    # `read` sets this function. It suggests --minus flags with which more rows would match the ledger.
     advise_on_signs: Advise = attrs.field(init=False)
     _left_out: LeftOut = attrs.Factory(LeftOut)
 
     def read(self, source: Source) -> list[FileRow]:
         """Return the payments of the file, and then its fees. Raises BatchInvalid."""
-        # A file in an unknown encoding is accepted if its references are ASCII. The reference of the fees is exempt,
-        # because it comes from a flag.
+        # If the file's encoding is unknown, `source.read` accepts it only if every row passes the test below. An ASCII
+        # reference passes. So does the reference of the fee rows, because it comes from a flag and not from the file.
         fee_reference = self.fees.reference
         return source.read(self._read_table, lambda row: row.reference.isascii() or row.reference == fee_reference)
 
     def _read_table(self, table: Table) -> list[FileRow]:
-        self.warnings, self._left_out = [], LeftOut()  # A file in an unknown encoding is read twice.
+        """Run the four steps that the module's docstring describes."""
+        # Start with no warnings, because a file in an unknown encoding is read twice.
+        self.warnings, self._left_out = [], LeftOut()
+
+        # Step 1: find the cells of each row.
         source = table.source
         layout = layout_with(self.fees)
         has_cents = source.has_decimals and self.currency.exponent > 0
@@ -105,20 +109,24 @@ class FileReader:
         if isinstance(rows, CsvRows) and (lines := rows.repaired_lines):
             self.warnings.append(f"quotes inside a cell are not doubled in {line_list(lines)}, and are read as text")
 
+        # Step 2: parse the rows, and leave out the notices.
         notices = Notices((*MONEY, *self.fees.columns), self.currency.code, self.booked)
         amounts = Amounts(lambda: self._amount_texts(rows, notices), stated=source.mark, compared_in=self.currency)
         evidence = attrs.evolve(self.evidence, figure_of=lambda cell: self._figure_or_none(cell, source, amounts))
         entries, skipped = self._entries(rows, source, notices, amounts)
 
-        if "direction" not in source.naming.renamed.values():  # The user has not chosen it with --column.
+        # Step 3: give each amount its sign. A direction column that the user has chosen with --column is never dropped.
+        if "direction" not in source.naming.renamed.values():
             self._forget_unknown_directions(entries)
+        # The amounts are unsigned if none has a minus, stands in a debit column, or has a mark such as DR.
         is_unsigned = not any(entry.amount < 0 or entry.debit or entry.marked for entry in entries)
         has_directions = any(entry.direction for entry in entries)
         if is_unsigned and not has_directions:
             self._warn_of_direction_column(rows)
         self.advise_on_signs = resolve_signs(entries, evidence, self.warnings.append)
 
-        # If the signs come from a direction column, the file's total may be unsigned, and cannot be checked.
+        # Step 4: remove the totals, and add the fees. A total cannot be checked if rows in other currencies were
+        # skipped. Nor can it if the signs come from a direction column, because the total may then be unsigned.
         total_may_be_unsigned = is_unsigned and has_directions
         entries = self._without_totals(entries, is_checked=not skipped and not total_may_be_unsigned)
         self.warnings += [*self._left_out.warnings(), *dict.fromkeys(rows.warnings)]
@@ -152,13 +160,16 @@ class FileReader:
     def _entries(
         self, rows: CsvRows | JsonRows, source: Source, notices: Notices, amounts: Amounts
     ) -> tuple[list[Entry], int]:
-        """Return the rows with money, and how many have another currency. Raises BatchInvalid."""
+        """Parse the rows with money. Return them, and the number of rows that were skipped for their currency.
+
+        Notices go to `_left_out`. The faults of all rows are collected, and then raised together as BatchInvalid.
+        """
         reading = Reading(source.is_csv, is_exact=False)
         entries: list[Entry] = []
         faults: list[Fault] = []
         short: list[int] = []  # the lines with fewer cells than the header
         skipped = 0
-        first_without_amount: Row | None = None  # Lines of prose do not count.
+        first_without_amount: Row | None = None  # the first row that has no amount, and is not a line of prose
         for row in rows:
             if isinstance(row, Fault):
                 faults.append(row)
@@ -218,9 +229,9 @@ class FileReader:
         for name in MONEY:
             if name in cells:
                 figure, is_marked = self._figure(name, cells[name], source, amounts)
-                if is_marked:
+                if is_marked:  # A mark such as DR gives the sign, whichever column the amount is in.
                     entry.marked += figure
-                else:
+                else:  # `Entry` has a field for each column of MONEY: amount, debit and credit.
                     setattr(entry, name, figure)
         if self.fees.columns:
             entry.fee_direction = tidy(str(cells.get("fee_direction", "")))
@@ -277,7 +288,7 @@ class FileReader:
 
     def _warn_of_fee_direction_column(self, rows: CsvRows | JsonRows, *, has_directions: bool) -> None:
         """Warn of an unread column that may hold the fees' directions. Without it, a refunded fee counts as charged."""
-        columns_read = 1 if has_directions else 0
+        columns_read = 1 if has_directions else 0  # `direction_columns` also finds the payments' own direction column.
         if len(direction_columns(rows)) > columns_read:
             advice = "if it is the direction of the fees, add --column HEADING=fee_direction"
             self.warnings.append(f"all fees count as charged, but an unread column says debit or credit ({advice})")
@@ -285,8 +296,11 @@ class FileReader:
     def _without_totals(self, entries: list[Entry], *, is_checked: bool) -> list[Entry]:
         """Return the entries without the total rows.
 
-        With `is_checked`, raises BatchInvalid unless each total is the sum of all rows, or of the rows since the
-        previous total.
+        A row is a total if its reference is a word such as "Total". With `is_checked`, raises BatchInvalid unless each
+        such row has the sum of all payments, or of those since the previous total.
+
+        If the file has no such row, its last row may still be a total, with the word in a column that is not read. That
+        row is removed if it looks like a total (`may_be_total`), and equals the sum of two or more other rows.
         """
         kept = [entry for entry in entries if not entry.is_total]
         grand_total = sum(entry.amount for entry in kept)
@@ -302,8 +316,8 @@ class FileReader:
                 raise BatchInvalid([Fault(entry.line, message)])
             self._left_out.add(Reason.TOTAL, entry.line, f"{entry.reference} {stated}")
             subtotal = 0
-        # Even if no reference says "Total", the last row may be one, with that word in a column that is not read.
-        if len(kept) == len(entries) and len(kept) > 2:
+        has_named_total = len(kept) != len(entries)
+        if not has_named_total and len(kept) > 2:
             last = kept[-1]
             # A row that equals the sum of all other rows is half of the grand total.
             is_sum = not last.is_only_fee and last.amount * 2 == grand_total

@@ -12,10 +12,10 @@ request. The rows of one page are all from memory, or all from files.
 Within an entry, account openings are listed first. A transaction may really have opened an account after other rows of
 the entry, but the ledger does not record that order.
 
-A restore continues the log at a later multiple of INDEX_STEP, which divides the indexes into ranges called
-*generations*. If a reader's position is in an earlier generation, and after the last surviving change of that
-generation, the restore has discarded that part of the log. The reader's next page then has a `Rollback`. That page ends
-in a later generation, so the rollback is reported only once.
+The multiples of INDEX_STEP divide the log indexes into *generations*, and a restore continues the log in a new one. Say
+a reader has seen entry 900, and the bank is then restored from a backup that ends at entry 800. The reader's position
+is now in an earlier generation, after the last change that has survived there. So its next page has a `Rollback`, which
+says that changes were undone. That page ends in a later generation, so the rollback is reported only once.
 
 See docs/reference/rules.md for K35.
 """
@@ -65,11 +65,12 @@ class Changes:
     def page(self, query: ListChanges, applied_index: LogIndex) -> ChangesPage | NotFound | PageWanted:
         """Answer a query from the state after `applied_index`.
 
-        If the rows after the query's position are in memory, read a page of them, merge the account openings in, and
-        cut the result at the limit. If they are in history files, return a `PageWanted`. The driver must then read
-        those rows, and pass them to `spilled_page`.
+        There are three cases:
 
-        A query without a position gets no changes, but the position after the newest one.
+        1. The query has no position, or is at the end of the log. It gets no changes, only the position to go on from.
+        2. The rows after its position are in history files. Return a `PageWanted`. The driver must read those rows, and
+           pass them to `spilled_page`.
+        3. They are in memory. Read a page of them, merge the account openings in, and cut the result at the limit.
         """
         number = None if query.account is None else self._accounts.numbers.get(query.account)
         if number is None and query.account is not None:
@@ -93,15 +94,19 @@ class Changes:
                 openings=self._openings_at(query.after.index),
             )
             last_spilled_index, _ = self._transfers.runs.moment(end - 1)
-            # If the files end within this generation, a row after the position has survived, so there is no rollback.
+            # Passing `generation_end` makes the driver fetch what `_rollback` needs. That is unnecessary if the files
+            # end within the position's generation: a row after the position has then survived, so nothing was rolled
+            # back.
             return (
                 attrs.evolve(wanted, generation_end=generation_end) if generation_end < last_spilled_index else wanted
             )
+        # Case 3. A rollback is possible only if the log has gone on to a later generation.
         rollback = (
             self._rollback(query.after, self._last_row(generation_end)) if generation_end < applied_index else None
         )
         first_number, first_row = self._next_after(query.after)
-        # One opening more than the limit shows whether another page follows.
+        # These are the numbers of the accounts whose openings may be on the page. One more than the limit shows whether
+        # another page follows. A query for one account can only get the opening of that account.
         openings = range(first_number, len(self._accounts.ids))[: limit + 1] if number is None else (number,)
         cursor = Position(applied_index, rows=len(self._transfers), row=first_row)
         rows_wanted = ListTransfers(query.account, limit=limit, position=cursor, kinds=query.kinds)
@@ -122,14 +127,16 @@ class Changes:
         """Build a page of changes from the transfers that the driver has read from history files."""
         rollback = None if wanted.generation_end is None else self._rollback(after, read.last_of_generation)
         page = self._spilled_changes(wanted, after, read, applied_index)
-        # If a page is marked as unfinished, another read fills it up. So do not mark the page of a scan that stopped
-        # inside the files: the next read would count its scanned rows from 0 again, and so defeat the limit on them.
+        # A page that `is_unfinished` is filled up by another read before the client gets it. A *scan*, which is a query
+        # whose filter may reject most rows, may examine only so many rows for one page (plan.py). If it has stopped
+        # inside the files, the page must end here, because another read would count the examined rows from 0 again.
         may_continue = read.end.next_row is None or not wanted.plan.is_scan
         return attrs.evolve(page, rollback=rollback, is_unfinished=page.more and may_continue)
 
     def _spilled_changes(
         self, wanted: PageWanted, after: ChangePosition, read: PageRead, applied_index: LogIndex
     ) -> ChangesPage:
+        """Merge the transfers in `read` with the openings up to the end of that read, and cut the page at the limit."""
         assert read.end_position is not None, f"{read} says not where it ends"
         # The read ended in the entry at `index`, after this many of its rows.
         index, rows_of_entry = read.end_position
@@ -150,8 +157,8 @@ class Changes:
         changes.sort(key=_order)
         if len(changes) > limit:
             return ChangesPage(tuple(changes[:limit]), changes[limit - 1].position, more=True)
-        has_more = wanted.end < len(self._transfers) or end_number < len(self._accounts.ids)
-        if read.end.next_row is None and not has_more:
+        has_more_in_memory = wanted.end < len(self._transfers) or end_number < len(self._accounts.ids)
+        if read.end.next_row is None and not has_more_in_memory:  # The files are read to their end, too.
             return ChangesPage(tuple(changes), ChangePosition(LogIndex(applied_index + 1), 0), more=False)
         return ChangesPage(tuple(changes), ChangePosition(index, self._openings_at(index) + rows_of_entry), more=True)
 
@@ -199,8 +206,10 @@ class Changes:
         else:
             index = LogIndex(opened_index)
             last, time_ns = ChangePosition(index, self._openings_at(index)), opened_ns
-        if after <= ChangePosition(LogIndex(last.index + 1), 0):  # A restore never splits an entry.
+        # A restore never splits an entry, so every position up to the end of the entry of `last` has survived.
+        if after <= ChangePosition(LogIndex(last.index + 1), 0):
             return None
+        # If nothing of its generation has survived, the reader followed another history, and may lack earlier changes.
         return Rollback(last, time_ns, may_have_missed=_generation_end(last) < _generation_end(after))
 
     def _last_row(self, until: LogIndex) -> LastRow | None:
@@ -239,6 +248,7 @@ class Changes:
         index, place = position.index, position.place
         first_number, end_number = self._accounts.first_opened_at(index), self._accounts.first_opened_at(index + 1)
         openings = end_number - first_number
+        # An entry's first places are its openings, and the remaining ones are its rows.
         row = self._first_row_after(index - 1) + max(place - openings, 0)
         # Do not go past the entry's end. A client may send a position from another bank, where it had more changes.
         next_row = min(row, self._first_row_after(index))

@@ -7,9 +7,12 @@ gRPC clients know nothing about leaders. So if there is no leader, or its respon
 with the same idempotency key until its deadline. The Python client's `RetryState` decides whether and when to retry,
 and whether a failed call is reported as "not done" or as "unknown". This module only schedules the attempts.
 
-Writes reach the node in groups (`WriteGroups`). The transfers, transactions or balances that one caller asks for
-together are merged into one request, a *bundle* (tasks/bundles.py). While too many groups are in flight, new writes are
-*held* in a queue. Retries are not batched.
+Calls are batched in two independent ways:
+
+- A *group* is the writes of all callers that reach the node together (`WriteGroups`). While too many groups are in
+  flight, new writes are *held* in a queue, and form the next group.
+- A *bundle* is one request into which the concurrent transfers, transactions or balance reads of one caller are merged
+  (tasks/bundles.py). Only the first attempt of a call is bundled.
 
 A write is not retried while there is no leader. Once a leader exists, the waiting calls are retried in short time
 slices, and all other tasks of the node run between two slices. After a failure there may be thousands of calls, and the
@@ -73,7 +76,7 @@ class NodeCalls:
         self._backoff = Backoff(RetryPolicy(), urandom)
         self._due_s = inf  # when the next call must be tried or ended
         self._wake_s = inf  # when `run` wakes next; earlier than `_due_s` if `flush` has put off a submit
-        self._lost_leader = False  # the leader was lost, and no write was answered since
+        self._lost_leader = False  # the state behind `awaits_leader`
         self._groups = WriteGroups()
         # The first attempts that wait for `_send_bundles` to merge them, by caller.
         self._unbundled: defaultdict[Caller, list[RetriedCall]] = defaultdict(list)
@@ -110,10 +113,11 @@ class NodeCalls:
     def flush(self) -> None:
         """Submit the calls that have arrived together to the node.
 
-        The submit is put off in two cases. The node must not be re-entered while it delivers responses, so the `run`
-        task submits the calls then. And if there is no write among the calls, and a ReadIndex round is in progress,
-        the reads could only wait for the next round. They are then submitted with the message that ends the present
-        round, or by `run` after TIMER_S.
+        The submit is put off in two cases:
+
+        - The node is delivering responses, and must not be re-entered. The `run` task then submits the calls.
+        - All the calls are reads, and a ReadIndex round is in progress, so they could only wait for the next round.
+          They are submitted with the message that ends the present round, or by `run` after TIMER_S.
         """
         node = self._node
         if self._is_answering:
@@ -141,7 +145,9 @@ class NodeCalls:
     def awaits_leader(self) -> bool:
         """Return whether writes wait for a leader, or for the first answer of a new leader.
 
-        The gRPC server reads fewer new calls meanwhile, because that work would delay the election and that answer.
+        This becomes true when no leader is reachable. Once there is one again, it stays true until a write is answered,
+        or no write is held any more. The gRPC server reads fewer new calls meanwhile, because that work would delay the
+        election and the first answer.
         """
         if self._why_no_write() is not None:
             self._lost_leader = True
@@ -205,7 +211,10 @@ class NodeCalls:
         self._calls[call.number] = call
 
     def _start_attempt(self, call: RetriedCall, now_s: float) -> None:
-        """Start one attempt of a call. It is sent at once, or by `_send_bundles` if it can be batched."""
+        """Start one attempt of a call. It is sent at once, or by `_send_bundles` if it can be bundled.
+
+        The attempt is refused here if the node is not running, or if the call's token is unknown.
+        """
         if call.deadline_s <= now_s:  # if it were sent now, a write could take effect after its deadline
             self._unregister(call)
             self._fail(call, late_error)
@@ -357,7 +366,11 @@ class NodeCalls:
         self._release(slice_)
 
     def _do_due(self, slice_: "_Slice") -> float:
-        """End the calls whose time is over, and retry those whose pause is over. Return when to check again."""
+        """End the calls whose time is over, and retry those whose pause is over. Return when to check again.
+
+        A retry that needs a leader is put off while there is none. Otherwise a read is retried at once, and a write is
+        held until `_release` adds it to a group. If the slice runs out, the next check is due immediately.
+        """
         now_s = slice_.now_s
         why_not = self._why_no_write()
         for call in list(self._calls.values()):

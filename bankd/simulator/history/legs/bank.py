@@ -5,8 +5,10 @@ The history checkers run calls on this model in many orders, to find one that gi
 Like the bank for plain transfers (`history/bank.py`), `FullBank` is immutable: `answer` returns a new bank. A transfer
 is a transaction with one leg here.
 
-A transaction runs at the log time that an answer gives for its id. If no answer gives one, the bank assumes the
-earliest possible time. `Doubt` records the first time at which that assumption could change an answer.
+*Log time* is the timestamp of a log entry, which decides when holds expire, for example. Each account has a *clock*:
+the log time up to which it has advanced. A transaction runs at the log time that a recorded answer gives for its id. If
+no answer gives one, the bank assumes the earliest possible time. `Doubt` records the first time at which that
+assumption could change an answer.
 """
 
 from collections.abc import Sequence
@@ -33,14 +35,15 @@ from bankd.simulator.reference.limits import day_over_ns
 from bankd.simulator.reference.values import Declined, Effect, Leg, Place
 from bankd.types import OPENING_ACCOUNT, PAYMENT_KINDS, ROW_ID_CONFLICT, TIME_NS_MAX, AccountId, Reason, TransferStatus
 
-_NOTHING_ASKED: Final = (AccountId(""), AccountId(""), 0)  # matches no answer to `OutcomeOf`
+# A fact's `asked` is (source, target, amount). This value stands for no transfer, and matches no answer to `OutcomeOf`.
+_NOTHING_ASKED: Final = (AccountId(""), AccountId(""), 0)
 
 Trail = tuple["Trail", Operation] | None  # a linked list of the commands that changed the bank, the newest first
 
 
 @attrs.frozen
 class Outcome(Fact):
-    """The outcome of a transaction, or of one of its rows. `leg` is the number of the leg that was refused."""
+    """The outcome of a transaction, or of one of its legs. `leg` is the number of the refused leg, or 0."""
 
     reason: Reason = Reason.OK
     leg: int = 0
@@ -48,7 +51,11 @@ class Outcome(Fact):
 
 
 class _Decided(NamedTuple):
-    """What is recorded under an id. `leg_number` is 0 for the id of the transaction, else the number of the leg."""
+    """The *row* that is recorded under the id of a transaction, or of one of its legs.
+
+    `leg_number` is 0 for the transaction's own id, and otherwise the number of the leg, from 1 on. `legs` and `outcome`
+    are always those of the whole transaction.
+    """
 
     legs: tuple[Leg, ...]
     leg_number: int
@@ -83,7 +90,8 @@ class FullBank:
     _times: Times
     doubt: Doubt = attrs.Factory(lambda own: Doubt(own._times.overload_ns), takes_self=True)
     _timed: TimedBooks = attrs.field(factory=TimedBooks.empty)  # accounts and holds, with a clock for each account
-    # The outcomes of transactions and of openings, by id. `Layers` is a dict that is cheap to copy.
+    # `_decided` has the outcomes of transactions, and `_requests` those of account openings, both by id. `Layers` is a
+    # dict that is cheap to copy. Its argument selects the part of each value that goes into the fingerprint.
     _decided: Layers[str, _Decided] = attrs.field(factory=lambda: Layers(_Decided.essence))
     _requests: Layers[str, Fact] = attrs.field(factory=lambda: Layers(lambda _: None))
     trail: Trail = None
@@ -94,7 +102,11 @@ class FullBank:
         return self._timed.fingerprint ^ self._decided.fingerprint
 
     def answer(self, operation: Operation) -> tuple[Answer, "FullBank"]:
-        """Return the answer, and the bank after the command. That is this bank if the command changed nothing."""
+        """Return the answer, and the bank after the command.
+
+        A write runs on a copy of this bank. After a read, or a write that changed nothing, this bank itself is
+        returned.
+        """
         match operation:
             case Balance(name, _):
                 account = self._timed.books.accounts.get(name)
@@ -111,7 +123,7 @@ class FullBank:
             try:
                 facts = tuple([after._decide(transaction) for transaction in transactions_of(operation)])
             except _TooLate:
-                # No recorded answer has this status, so an answered call cannot be ordered here.
+                # Return a status that matches no recorded answer, so that the search rejects this order of the calls.
                 return (Fact(_NOTHING_ASKED, TransferStatus.UNKNOWN),), self
         is_unchanged = after._size() == self._size()
         return facts, (self if is_unchanged else after)
@@ -123,8 +135,8 @@ class FullBank:
     def waited_for(self, name: AccountId, answer: BalanceFound, latest_ns: int) -> "FullBank":
         """Return the bank after the fewest expiries that bring `held` and `incoming` down to what a read has found.
 
-        A read has no time, so it may come after any expiry up to `latest_ns`. The clock of its account then refuses
-        writes with an earlier time.
+        The answer to a read has no log time, so any hold that is due by `latest_ns` may have expired before it. Each
+        expiry advances the account's clock, so that no write with an earlier time can be ordered after the read.
         """
         timed = self._timed
         while account := timed.books.accounts.get(name):
@@ -161,6 +173,10 @@ class FullBank:
         return fact
 
     def _decide(self, transaction: Transact) -> Outcome:
+        """Run a new transaction, and record its outcome under all of its ids.
+
+        A retry gets the recorded outcome instead. Any other reuse of one of the ids is a conflict.
+        """
         legs = transaction.legs
         ids = ids_of(transaction)  # the transaction's own id, and then those of its legs
         recorded: _Decided | None = self._decided.get(ids[0])
@@ -191,8 +207,11 @@ class FullBank:
     def _run(self, transaction: Transact) -> list[Effect]:
         """Run a transaction at its time. Raises _TooLate or Declined, and then leaves the clocks as they were.
 
-        First the clocks of its accounts advance to that time, which expires their due holds. Then the legs run, and the
-        expiries of new or extended holds are scheduled. If no leg of the history depends on time, only the legs run.
+        If no leg of the whole history depends on time, only the legs run. Otherwise there are three steps:
+
+        1. Choose the time: the recorded one, or else the earliest that the history and the accounts' clocks allow.
+        2. Advance the clocks of the transaction's accounts to that time, which expires their due holds.
+        3. Run the legs, and schedule the expiries of new or extended holds.
         """
         legs = dict(legs_by_id(transaction))
         if not self._times.has_timed_legs:

@@ -8,16 +8,17 @@ This is swarm testing (Groce et al., "Swarm Testing", ISSTA 2012). Runs that lea
 many faults of the other kinds, find more bugs than runs with all kinds. So each kind of fault is on or off, each range
 is drawn from a few very different ones, and durations are multiples of the election timeout.
 
-The product promises to survive everything that is drawn (docs/reference/guarantees.md). Only one minority of a run has
-damaged disks (`damage.py`) or stays down. A directory is replaced by an older copy, or emptied, only if the peers can
-detect that: they must have seen a start of the node that the new directory has no record of (D09, D10).
+The product promises to survive everything that is drawn (docs/reference/guarantees.md). So the nodes of a run that get
+damaged disks (`damage.py`) or crash forever are together a minority. A node's data directory is replaced by an older
+copy, or emptied, only if the peers can detect that. They can if they have seen a start of the node that is missing from
+the new directory (D09, D10).
 
 Most runs take snapshots, many of them far more often than an operator would. So logs become short, and nodes that were
 away need a snapshot.
 
 After the repair, delays and slow syncs continue, with limits that leave enough time to make progress in ten election
-timeouts (V1). In a run with *tight* limits a follower gets little more than one entry at a time. So such a run has few
-calls, and fast messages that are seldom lost.
+timeouts (V1). In a run with *tight* limits, a follower gets little more than one entry at a time, and catches up
+slowly. To meet the same deadline, such a run has few calls, and fast messages that are seldom lost.
 
 See tests/FAULTS.md for D09 and D10, and docs/reference/guarantees.md for V1.
 """
@@ -104,12 +105,15 @@ def draw(seed: int, *, nodes_count: int | None = None, safety_ns: int = SAFETY_N
     This draws, in order: the nodes and the product's settings; the damaged disks, the membership changes and the other
     faults; the client calls; the long absences and the upgrades; and the limits, the network, the disks and the clocks.
 
+    Most topics have a named stream of their own, so that their draws do not shift those of the others. Functions such
+    as `has_holds` say which of the ledger's features a seed tests.
+
     The plan is the same in every process, until the modules of this folder change.
     """
     stream = Stream(seed, "swarm")
     drawn_count = stream.pick(NODES)  # Draw even if the count is given, so that the later draws stay the same.
     nodes = tuple(NodeId(f"n{number}") for number in range(1, (nodes_count or drawn_count) + 1))
-    transacts = has_transactions(seed) or has_holds(seed)
+    transacts = has_transactions(seed) or has_holds(seed)  # The clients send transactions, and not only transfers.
     product = draw_product(stream, SHORT_HEARTBEATS_NS if transacts else HEARTBEATS_NS)
     snapshots_stream = Stream(seed, "swarm snapshots")
     takes_snapshots = snapshots_stream.chance(SNAPSHOTS_PPM)
@@ -132,8 +136,9 @@ def draw(seed: int, *, nodes_count: int | None = None, safety_ns: int = SAFETY_N
         if not damage.faults and members_stream.chance(LOST_DISK_PPM):
             damage = draw_lost_disk(members_stream, founders, safety_ns)
         changes = draw_changes(members_stream, founders, joining, damage.faults, product, safety_ns)
-    crash_for_good = () if damage.faults else stays_down
-    faults = draw_faults(Stream(seed, "swarm faults"), nodes, crash_for_good, product, safety_ns)
+    # The repair never restarts the nodes in `stays_down`. They also get a crash of their own, unless disks are damaged.
+    must_crash = () if damage.faults else stays_down
+    faults = draw_faults(Stream(seed, "swarm faults"), nodes, must_crash, product, safety_ns)
     if transacts:
         faults = fewer_faults(Stream(seed, "fewer faults"), faults)
     faults += changes
@@ -141,15 +146,17 @@ def draw(seed: int, *, nodes_count: int | None = None, safety_ns: int = SAFETY_N
     calls_stream = Stream(seed, "swarm calls")
     count_max = TIGHT_OPERATIONS_MAX if tight else None
     draw_calls = draw_transactions if transacts else draw_operations
-    # A run with holds has no clients and no calls yet, and gets them at the end, from `_with_calls_of_features`.
-    # `damage.among` merges the faults that damage disks with the others, in order of time.
+    # Many calls are timed to meet a fault, so they need all faults so far. `damage.among` merges those that damage
+    # disks with the others. A run with holds gets its clients and calls only at the end, from
+    # `_with_calls_of_features`.
     clients, operations = (
         (0, ()) if has_holds(seed) else draw_calls(calls_stream, safety_ns, damage.among(faults), count_max)
     )
     if has_absences:
         faults += draw_absences(Stream(seed, "swarm absences"), nodes, product, safety_ns)
 
-    # `upgraded` are the nodes that start with the new release. In a seed below FIRST_SEED, all run the old release.
+    # `upgraded` are the nodes that start with the new release. A seed below FIRST_SEED runs only the old release. Of
+    # the later seeds, some upgrade nodes during the run, and the others run the new release from the start.
     upgraded = frozenset[NodeId]()
     upgrades_stream = Stream(seed, "swarm upgrades")
     if seed >= FIRST_SEED and upgrades_stream.chance(UPGRADES_PPM):
@@ -285,8 +292,8 @@ def with_wrong_clocks(
 
 def draw_minority(nodes: tuple[NodeId, ...], stream: Stream) -> tuple[NodeId, ...]:
     """Draw so few nodes that the others are a majority, but at least one if there are three or more."""
-    spare = (len(nodes) - 1) // 2
-    return tuple(sorted(stream.shuffled(nodes)[: stream.between(min(1, spare), spare)]))
+    size_max = (len(nodes) - 1) // 2
+    return tuple(sorted(stream.shuffled(nodes)[: stream.between(min(1, size_max), size_max)]))
 
 
 def has_overlap(seed: int) -> bool:
