@@ -267,23 +267,31 @@ async def _read_index(client: Client, limit_s: float) -> int:
 
 async def _statuses(client: Client, limit_s: float) -> Answers:
     give_up_at = client._driver.now() + limit_s
-    addresses = await _member_addresses(client, limit_s)
+    first_status, addresses = await _member_addresses(client, limit_s)
     asked = tuple(dict.fromkeys([*addresses, *client._options.endpoints]))
     answers = await _ask_each(client, asked, max(give_up_at - client._driver.now(), LAST_CALL_S_MIN))
+    if first_status is not None and not any(isinstance(answer, NodeStatus) for _, answer in answers):
+        # Each node is asked on a new connection, for which a far node may need more time than is left. Report the
+        # status that it has already sent, or the operator would take the last survivor of a cluster for lost.
+        its_addresses = {member.address for member in first_status.members if member.node_id == first_status.node_id}
+        answers = [(address, first_status if address in its_addresses else error) for address, error in answers]
     return one_answer_each(answers, addresses)
 
 
-async def _member_addresses(client: Client, limit_s: float) -> tuple[str, ...]:
-    """Find the addresses of the members. This uses at most 3/4 of `limit_s`, to leave time for asking each member."""
+async def _member_addresses(client: Client, limit_s: float) -> tuple[NodeStatus | None, tuple[str, ...]]:
+    """Return the status of the client's current node if it answers, and the addresses of the members.
+
+    This uses at most 3/4 of `limit_s`, to leave time for asking each member.
+    """
     try:
         status = await client._driver.run(cluster_calls.node_status(), limit_s / 2)
     except BankError:
-        return client._driver.known_addresses()  # a node may have named the others in its handshake
+        return None, client._driver.known_addresses()  # a node may have named the others in its handshake
     if status.leader_id and status.members:
-        return member_addresses([status])
+        return status, member_addresses([status])
     known = client._driver.known_addresses()
     answers = await _ask_each(client, known, limit_s / 4)  # that node may be cut off, and others may know more
-    return member_addresses([status, *(answer for _, answer in answers)], known)
+    return status, member_addresses([status, *(answer for _, answer in answers)], known)
 
 
 async def _ask_each(client: Client, addresses: Sequence[str], limit_s: float) -> Answers:

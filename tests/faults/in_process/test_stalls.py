@@ -14,6 +14,7 @@ from bankd.errors import Unavailable
 from bankd.server.node.monitor.health import Health
 from bankd.server.node.peers.members import Members
 from bankd.server.node.replica_driver.stalls import STALL_S
+from bankd.status import NodeStatus
 from bankd.types import LINEARIZABLE, AtLeast, Bounded, Stale
 from tests.faults.in_process.harness.client import open_two
 
@@ -180,3 +181,12 @@ async def test_node_whose_disk_hangs_refuses_a_call_that_waits_for_a_snapshot(cl
     await client.move("a", "b", 1)
     with trio.fail_after(STALL_S + 1), pytest.raises(Unavailable, match="its disk hangs"):
         await client.bank.cluster.snapshot(f"{victim}:1", timeout_s=60)
+
+
+async def test_health_shows_a_far_survivor_that_answers_only_the_first_call_in_time(cluster, client, faults):
+    await faults.kill("n1", "n2")
+    await cluster.wait_until(lambda: cluster.node("n3").replica.raft.leader_id is None)
+    await client.bank.cluster.statuses()
+    faults.delay(["n3"], ["c1"], by_s=0.55)  # A new connection then needs 1.1 s for its handshake and a call.
+    answers = dict(await client.bank.cluster.statuses(timeout_s=2))
+    assert [address for address, answer in answers.items() if isinstance(answer, NodeStatus)] == ["n3:1"]
