@@ -9,7 +9,8 @@ transfer pauses the writes, so two rules prevent flapping:
 - The target must have been *prompt* for PROMPT_S: at each check, it had acknowledged all that was committed at the
   check before. That excludes a node that is down, has just restarted, or has a slow disk or link. But if no entries
   are committed, even a slow node catches up and looks prompt. So a node that has responded and still failed this test
-  is *late*, and stays so until it acknowledges a new entry in time.
+  is *late*, and stays so until it acknowledges a new entry in time. A node that every commit needs passes the test
+  however slow it is. That is deliberate: to a far leader, all followers look slow, and it must still hand over.
 - Some faults show only once the target leads, and the target's own configuration may prefer another node. So this node
   doubles its wait after a handover that fails, or whose target loses the lead within PROBATION_S. A handover that lasts
   resets the wait.
