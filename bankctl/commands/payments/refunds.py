@@ -136,7 +136,10 @@ def _find_original(context: CommandContext, original: str, refund: Refund) -> Tr
     if (recorded := context.bank.get_transaction(original, timeout_s=context.left_s())) is None:
         raise not_recorded(original, "nothing was sent")
     if recorded.tx_id != original:
-        message = f"{original} is one leg, and --payer, --pro-rata, --account and --prefix are for a whole payment"
+        message = (
+            f"{original} is one leg, and --payer, --pro-rata, --account, --prefix and --currency "
+            "are for a whole payment"
+        )
         raise usage(message, f"name {recorded.tx_id}, or leave these flags out")
     return recorded
 
