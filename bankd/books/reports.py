@@ -6,6 +6,9 @@ caller that may read only some accounts.
 
 In the ledger a balance is what an account received less what it paid, so assets and expenses are below 0. These reports
 reverse the sign of both. This module reads nothing: it makes reports from a `Turnover`.
+
+An account's *initial balance* is the money that it was opened with. An *opening balance* is the balance at the start of
+a period. The texts of the warnings, however, say "opening balance" for an initial balance.
 """
 
 from collections import Counter
@@ -72,9 +75,13 @@ class Report:
     a second belongs to `previous`. `turnover` holds the figures behind the report, with their period, time zone and log
     index.
 
-    Two fields warn of opening balances. `late_openings` names accounts whose opening balance the figures lack, because
-    payments are dated before the opening. In a balance sheet, `negative_assets` names asset accounts that got an
-    opening balance and now show a negative value, at most one for each class.
+    Two fields warn that an initial balance, the money that an account was opened with, may distort the report:
+
+    - `late_openings` names accounts whose initial balance the figures lack. Suppose that an account was opened in
+      March, and one of its payments was dated back to January. A report for February counts that payment, but not the
+      initial balance, which counts only from March.
+    - `negative_assets`, in a balance sheet, names asset accounts that got an initial balance and end above 0 in the
+      ledger, at most one for each class. The report reverses the sign of assets, so these accounts count as negative.
     """
 
     title: str
@@ -136,9 +143,10 @@ def unmapped_warning(turnover: Turnover) -> str:
 
 
 def opening_warnings(report: Report) -> list[str]:
-    """Return a warning for each way in which opening balances distort a report."""
+    """Return a warning for each way in which initial balances distort a report."""
     messages = [late_openings_warning(report.late_openings)] if report.late_openings else []
     if report.negative_assets:
+        # `why` uses the ledger's sign, in which an asset is below 0. "Negative" in the message uses the report's sign.
         why = "it raises the account's balance, but an asset needs a balance below 0"
         assets = some_of(report.negative_assets)
         messages.append(f"an opening balance may have made the asset {assets} negative: {why} ({SEE_START})")
@@ -163,7 +171,8 @@ def make_balance_sheet(chart: Chart, turnover: Turnover, currency: Currency, *, 
         tree.result(BOTH_SIDES, f"Total {BOTH_SIDES.lower()}", (LIABILITIES, EQUITY, UNMAPPED)),
     )
     assets = [line for line in turnover.groups if line.currency == currency.code and _section(line.name) == ASSETS]
-    # `funded_account` names an account of the class that got an opening balance and ends above 0, or is "".
+    # `funded_account` names an account of the class that got an initial balance and ends above 0 in the ledger, or is
+    # "". With the sign reversed for the report, that account is a negative asset.
     negative = tuple([line.funded_account for line in assets if line.funded_account])
     return Report(
         "Balance sheet", currency, tuple(headings), lines, turnover, _late_openings(turnover, currency), negative
@@ -186,8 +195,8 @@ def make_income_statement(chart: Chart, turnover: Turnover, before: Turnover | N
 
 
 def _late_openings(turnover: Turnover, currency: Currency) -> tuple[str, ...]:
-    """Return the accounts whose opening balance the figures lack, because payments are dated before the opening."""
-    return turnover.late_openings if currency.is_default else ()  # Only the default currency has opening balances.
+    """Return the accounts whose backdated payments the figures include, but whose initial balance they lack."""
+    return turnover.late_openings if currency.is_default else ()  # Only the default currency has initial balances.
 
 
 def _section(name: str) -> str:
@@ -229,6 +238,7 @@ def _time_in_words(period: Period, time_ns: int) -> str:
 
 
 def opening_balances(turnover: Turnover, currency: Currency) -> Amounts:
+    """Return the balance of each class at the start of the period."""
     return by_class(turnover, currency, lambda line: line.opening_balance)
 
 

@@ -131,9 +131,10 @@ def require_owner(folder: Path) -> None:
 
 
 def _owner_of(folder: Path) -> int | None:
-    """Return the user id of the folder's owner, or None if any user may create the bank.
+    """Return the user id of the bank's owner, or None if any user may create the bank.
 
-    Any user may do so if the folder is missing, or belongs to root and is writable, as a container's volume is.
+    The owner is that of the bank's file META. If there is no such file yet, it is the owner of the folder. But any user
+    may create the bank if the folder is missing, or belongs to root and is writable, as a container's volume is.
     """
     with suppress(OSError):
         return (folder / META).stat().st_uid

@@ -36,7 +36,7 @@ class PaymentState(StrEnum):
     REFUNDED = "refunded"
     REFUSED = "refused"
     HELD = "held"
-    CAPTURED = "captured"  # It is a hold that has ended. Lists have its captures in its place.
+    CAPTURED = "captured"  # It is an ended hold of which some or all was captured. Lists show its captures instead.
     RELEASED = "released"
     EXPIRED = "expired"
     REFUND = "refund"  # It paid another payment back.
@@ -49,23 +49,28 @@ class PaymentState(StrEnum):
 class Payment:
     """A transaction as a person sees it: one line, with one amount in minor units and one state.
 
-    In the list of an account or a prefix, a line shows only the part of those accounts. `legs` and `holds` have their
-    legs and holds, and the state, `refunded` and the texts follow from that part. `transaction` always has all legs.
+    In the list of an account or a prefix, `legs` and `holds` have only the legs and holds of those accounts. The state,
+    `refunded` and the texts follow from that part of the payment. `transaction` always has all legs.
 
-    With an `account`, `amount` has a sign: it is what the account got, less what it paid. Otherwise it is the total of
-    the whole payment, in which money that is passed on counts once. If alice pays a shop 100, of which the shop pays a
-    fee of 3, the total is 100, and the shop's `amount` is 97. The currency is the first one of `legs`.
+    `amount` is in the first currency of `legs`, and its meaning depends on the list. Suppose that alice pays a shop
+    100, of which the shop pays a fee of 3.
+
+    - For an `account`, it has a sign, and is what the account got less what it paid: 97 for the shop, -100 for alice.
+    - For the whole bank, it is the total of the payment, in which money that is passed on counts once: 100.
+    - For a prefix, it is also the total of the whole payment, and `net_amounts` has the prefix's share. The exception
+      is a line whose own holds have ended while those of other accounts are open. It has the total of its own legs.
 
     For an open hold, `amount` is what is still held. For a refused payment or an ended hold, it is what would have
     moved. So add up only the payments that have `moved`. A refund is a payment of its own, and changes no `amount`.
 
-    `refunded` is what has gone back to the payers, in the line's `currency`, and is at most the total that the line's
-    legs charged. In the example above, money that returns to alice counts. The fee that returns to the shop does not,
-    because the shop got more than it paid. Money that returns to such an account counts only if the refund has named
-    the account as its `payer`. An account that passed on all it got counts as a payer.
+    A *charge* is a leg, or a later capture of the line's holds, that moved money and is not itself a refund. `refunded`
+    is how much of the line's charges has been paid back, in the line's `currency`, and is at most their total. Money
+    counts if it returns to an account that paid at least as much as it got, such as alice. A fee that returns to the
+    shop does not count, because the shop got more than it paid. Money that returns to such an account counts only if
+    the call of `refund` named the account in its argument `payer`.
 
-    The state is "refunded" once every leg that charged money is reversed in full. Until then it is "partly refunded" if
-    `refunded` is more than 0.
+    The state is "refunded" once every charge is reversed in full. Until then it is "partly refunded" if `refunded` is
+    more than 0.
 
     A transaction that both pays and places holds has two lines. The line of the holds has the id of the first hold,
     such as "rental-1#2". Both have the same `transaction` and `holds`.
@@ -74,10 +79,12 @@ class Payment:
     currency. `counterparty` is the other account with which they exchanged the most, and is empty if the money stayed
     among them. In a list of the whole bank, `counterparty` is the account that got the most.
 
-    `memo`, `reference` and `labels` come from the legs that make up `amount`. The transaction's own text is preferred
-    in two cases: one of these legs has that text, or the transaction has no other legs. A capture without a text shows
-    the text of its hold, and a refund shows that of its payment. `value_date` is the value date of the same legs if
-    they agree, and otherwise that of the transaction.
+    Both a transaction and its legs can have a `memo`, a `reference` and `labels`. For each of the three, the line shows
+    the transaction's text if one of the line's legs has the same text, or if no other leg pays or reserves money.
+    Otherwise it shows a text of its own legs, and the transaction's only if they have none. A capture without a text
+    shows the text of its hold, and a refund shows that of its payment. `value_date` is the value date of the line's
+    legs if they agree, and otherwise that of the transaction. For all four fields, only the legs that make up `amount`
+    count, if there are any.
     """
 
     tx_id: str
@@ -88,8 +95,8 @@ class Payment:
     time_ns: int
     totals: Mapping[str, int] = attrs.field(repr=False)  # without a sign, by the code of the currency
     transaction: Transaction = attrs.field(repr=False)
-    legs: tuple[Transfer, ...] = attrs.field(repr=False)  # those of its accounts that paid or reserved
-    holds: Mapping[str, Hold] = attrs.field(repr=False)  # those that the transaction placed for its accounts, by id
+    legs: tuple[Transfer, ...] = attrs.field(repr=False)  # the legs that pay or reserve, from or to the line's accounts
+    holds: Mapping[str, Hold] = attrs.field(repr=False)  # the holds that were placed for the line's accounts, by id
     currency: str = ""  # of `amount`; empty for a default currency without a code
     exponent: int = EXPONENT
     memo: str = ""
@@ -172,6 +179,7 @@ class PaymentsPage(Page[Payment]):
 
     def to_dict(self) -> Json:
         """Return the fields ready for JSON, without `reached_ns`."""
+        # `fields_json` leaves out the named fields only if they are 0 or False, so set `reached_ns` to 0 in a copy.
         return fields_json(attrs.evolve(self, reached_ns=0), "stopped_early", "reached_ns")
 
 

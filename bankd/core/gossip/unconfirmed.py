@@ -9,9 +9,9 @@ true. For example, a false claim has given this node a wrong address for the mem
 incarnation to refute that claim.
 
 **The number of pings** follows the answers, as a TCP sender's window does. This node sends a few in each probe period.
-Each answer allows two more immediately, so a new node knows a large mesh after a few round trips. After a period
-without answers the number halves, so a thousand false names cost little more than a probe. The node that was mentioned
-last is pinged first.
+Each answer allows two more immediately, so a new node knows a large mesh after a few round trips. If a period had pings
+and none was answered, the number per period halves, down to one. So a thousand false names cost little more than a
+probe. A single answer restores the full number for the next period. The node that was mentioned last is pinged first.
 """
 
 from typing import Final

@@ -108,8 +108,11 @@ class ForwardedCall:
 class Process:
     """A running node. It is both the `Driver` and the `EffectHandler` of its turns.
 
-    `opened` is its data directory after the start-up. `believed_starts` says how often this node has started according
-    to each peer, and outlives the process.
+    `opened` is its data directory after the start-up.
+
+    `believed_starts` serves a node whose disk was replaced by an older copy. A peer that has seen more starts of the
+    node than the disk records refuses the node, and the process stores that peer's count in this dict. The machine owns
+    the dict, so that the next start can correct the count on the disk.
     """
 
     def __init__(
@@ -132,7 +135,7 @@ class Process:
             opened.identity.cluster_id,
             opened.wal.prune,
             self._post,
-            self._take_snapshot_event,
+            self._on_snapshot_event,
             sent_bytes=machine.limits.snapshot_chunk_bytes,
             file_rows=machine.limits.history_file_rows,
             indexer=opened.indexer,
@@ -162,12 +165,16 @@ class Process:
         """The time on this machine's monotonic clock."""
         return self._machine.clock.monotonic_ns(self._context.queue.now_ns)
 
-    def _take_snapshot_event(self, happening: SnapshotEvent, index: LogIndex, words: str) -> None:
-        if happening is SnapshotEvent.HISTORY_DAMAGED:
+    def _on_snapshot_event(self, event: SnapshotEvent, index: LogIndex, details: str) -> None:
+        """Receive an event that a real node would log. Only damaged history needs a reaction here."""
+        if event is SnapshotEvent.HISTORY_DAMAGED:
             self._later(0, self._delete_damaged_history)
 
     def _delete_damaged_history(self) -> None:
-        """Stop the node and delete its damaged history files and its id index, so that the leader refills it."""
+        """Have the machine delete the damaged history files and the id index, as an operator would.
+
+        `delete_files` ends this process first, and restarts the node afterwards. The leader then refills the node.
+        """
         names = [*self.manager.history.unusable, *self.manager.history.store.segment_names()]
         self._machine.delete_files([self._history / name for name in names])
 
@@ -236,12 +243,14 @@ class Process:
         if isinstance(call_id, Refusal):
             call.answer(call_id)
             return
-        # `carry` takes the result back to this node, and there calls `_later(0, _pass_answer, ..., result)`. `_later`
-        # drops the result if this process has ended by then.
-        return_answer = partial(network.carry, leader_id, name, self._later, 0, self._pass_answer, leader_id, call_id)
+        # The leader calls `return_answer(result)`, which sends the result back over the network. When it arrives here,
+        # `on_arrival(result)` schedules `_pass_answer`. `_later` drops that call if this process has ended.
+        on_arrival = partial(self._later, 0, self._pass_answer, leader_id, call_id)
+        return_answer = partial(network.carry, leader_id, name, on_arrival)
         network.forward(name, leader_id, attrs.evolve(call, forwarded=True, is_joinable=False, answer=return_answer))
 
     def _pass_answer(self, leader_id: NodeId, call_id: int, result: Result) -> None:
+        """If the forwarded call still waits, remove it from the waiting calls, and answer it with `result`."""
         if (call := self._forwarded[leader_id].take(call_id)) is not None:
             call.answer(result)
 
@@ -261,6 +270,7 @@ class Process:
         self._take(UpgradeCall(ReplyTo(answer), self._deadline_ns(for_ns)))
 
     def _take(self, call: ReplicaCall) -> None:
+        """Submit a decoded call to the replica, as an event."""
         self.receive(Calls((call,)))
 
     def _deadline_ns(self, for_ns: int) -> int:
@@ -275,7 +285,7 @@ class Process:
                 self._handle(call)
         # Clear the flag only now, so that `_handle` above queues its calls instead of starting a nested turn.
         self._turn_is_due = False
-        has_work_left = self._turns.take(self._now_ns)
+        has_work_left = self._turns.take(self._now_ns)  # This runs one turn.
         if has_work_left:
             self._turn_later(MORE_NS)
 
@@ -368,7 +378,7 @@ class Process:
                 raise NodeRemoved(event.sender, str(event.index))
 
     def keep(self, effects: Effects) -> None:
-        """Pass the effects on to the manager of snapshots and history files."""
+        """Start the work on snapshots and history files that the effects ask for. The manager does that work."""
         self.manager.handle_effects(effects)
 
     @property

@@ -1,7 +1,8 @@
 """Define the results of a check and of a repair, and the outbox's own errors.
 
 `Outbox.check` compares the SQL database with the bank, and `Outbox.repair` reconciles them after a restore. An *entry*
-is a payment in the outbox, and its *handler* is the application's callback for the outcome.
+is a payment in the outbox, and its *handler* is the application's callback for the outcome. The application registers
+the handler for a successful payment with `on_done`, and selects it for an entry with the argument `then` of `add`.
 """
 
 from collections import Counter
@@ -15,11 +16,25 @@ from bankd.values.json_result import attributes_json, json_result
 
 IDS_SHOWN_MAX: Final = 10  # of each kind, so that a line of a log stays readable
 
-# The `detail` of a step ends with one of these if a person must look at the payment, although the repair can be ok.
+# The `detail` of a `RepairStep` ends with one of the next two texts if a person must check the payment by hand. Neither
+# keeps the repair from being `ok`. "Payments to check" in docs/operate/outbox.md has the operator's steps.
+#
+# The first text is for a payment that a handler has added, such as the royalty for an order. Suppose that a restore of
+# the database loses the order and the royalty, and the order is refunded. When the repair runs the order's handler
+# again, the handler sees the refund, and may skip the order. The refund's handler then finds nothing to undo, so the
+# royalty stays paid in the bank. Only a person can decide whether to take it back.
 TAKE_BACK_ADVICE: Final = (
     "this payment may have to be taken back after the repair "
     "(first check in the payee's history whether it was already taken back in another way, such as by a transfer)"
 )
+# The second text is for a pending entry that captures a hold which has expired. The bank refuses that capture, so the
+# buyer still owes the money. Some applications react to a refusal by adding the payment again with a new id, which is
+# the "next attempt". The operator must then add nothing, or the buyer would pay twice.
+#
+# Otherwise the operator calls `Outbox.add` with a new capture of the unpaid amount. `beyond_hold` lets it charge the
+# buyer although the hold has ended. `then`, `data` and `key` are arguments of `add`: with the original values, the same
+# handler gets the same data, and the entry is ordered by the same key. Pending refunds of the original capture are
+# refused along with it, so the operator adds them again as refunds of the new capture.
 LEFT_CAPTURE_ADVICE: Final = (
     "only if your program makes no next attempt, "
     "add a capture of what is owed to the outbox, with beyond_hold, a new id, and the same then, data and key; "
@@ -69,8 +84,10 @@ class Findings:
       only_in_bank: payments of this outbox that the database has lost. Call `repair`.
       stuck: entries that have been pending for over a minute, and entries whose id the bank has recorded for a
         different transaction. Call `send` with the id to get the cause as an error.
-      unhandled: payments that are recorded without the `on_done` handler that their label `bankd.then` names. `adopt`
-        each one with that handler, refund or release some of it, or `dismiss` it.
+      unhandled: payments that were made, but whose `on_done` handler has not run, so an order may be paid and not
+        delivered. In the bank, the payment's label `bankd.then` names that handler, but the database has recorded the
+        payment without it. To run the handler, call `adopt` with it as `then`. To give it up, call `dismiss`. A payment
+        also leaves this list once any part of it is refunded or released, because someone has then dealt with it.
     """
 
     only_in_sql: tuple[str, ...] = ()
@@ -109,9 +126,10 @@ class RepairStep:
     - "release": a lost hold was placed again, and is released because its original lifetime is over.
     - "send": the entry was pending, and is sent.
     - "record": the entry was pending, and the bank had decided it. Its outcome is recorded, and its handler runs.
-    - "adopt": the database had lost the payment. It is recorded, and its handler runs. If the payment may have to be
-      taken back, later runs list it again, up to and including the first run that is `ok`.
-    - "leave": the entry stays pending, and `run` will send it.
+    - "adopt": the database had lost the payment. It is recorded, and its handler runs. `detail` warns if the payment
+      may have to be taken back, as with a royalty whose order has been refunded. Later calls of `repair` repeat a step
+      with that warning, up to and including the first call whose result is `ok`.
+    - "leave": the entry stays pending, and `Outbox.run` will send it.
     - "ask": a person must decide. `detail` has the cause, and the call that answers it.
     - "wait": nothing is done with this id until an earlier question is answered.
     """

@@ -6,7 +6,9 @@ a test interleave other shippers, faults and crashes between any two requests. A
 The archive is a continuous backup, which a *shipper* uploads. objects.py has its layout. In short:
 
 - A *timeline* is one gapless history of the bank. It has *bases* (snapshots) and *log objects* (runs of log entries,
-  each named by its first index). Its ORIGIN says where it began, and its CURRENT how far it reaches at least.
+  each named by its first index). Its object ORIGIN records where it began. Its object CURRENT records an end that it
+  has reached, but is updated only from time to time, so the log may reach further.
+- A *point* (`Point`) is the state of the bank after one log entry: the entry's index, the state's digest, and times.
 - A *head* is a timeline whose writes no other timeline contains. Normally there is exactly one.
 - The *marks* are the contents of FORKS (which timelines have diverged) and CHOICE (which one an operator has kept).
 - A *survey* reads the two ends of the timelines, and the marks.
@@ -247,16 +249,18 @@ class Catalog:
         """
         previous_base = max((index for index in bases if index < base), default=0)
         for after in (previous_base, 0) if previous_base else (0,):
-            is_cold = yield from self.listing(f"{objects.folder_of(timeline)}/log", f"{after:020}")
-            first_indexes = [first for first in objects.numbers_in(is_cold) if f"{first:020}" in is_cold]
+            cold_by_name = yield from self.listing(f"{objects.folder_of(timeline)}/log", f"{after:020}")
+            # `numbers_in` also accepts the names of bases and timelines. Ignore a stray file with such a name: a log
+            # object's name is exactly 20 digits.
+            first_indexes = [first for first in objects.numbers_in(cold_by_name) if f"{first:020}" in cold_by_name]
             if first_indexes and first_indexes[0] <= base + 1:
                 break
         # Start with the last object that begins at or before entry `base + 1`, because it contains that entry.
         start = max(bisect_right(first_indexes, base + 1) - 1, 0)
-        return {first: is_cold[f"{first:020}"] for first in first_indexes[start:]}
+        return {first: cold_by_name[f"{first:020}"] for first in first_indexes[start:]}
 
     def timeline(self, number: int, *, may_stop_at_hole: bool = False) -> Work[Timeline]:
-        """Read where a timeline starts and ends. The number of requests does not grow with its length.
+        """Read where a timeline starts and ends. By default, this takes a few requests, however long the timeline is.
 
         Damage is reported in the result's `damages`. The caller must fill in its `marks`.
 
@@ -264,8 +268,9 @@ class Catalog:
         concurrent shipper cannot make an object seem to be missing.
 
         Listing a long log is slow if the store is a folder. With `may_stop_at_hole`, the end is found without a
-        listing, by going from one log object to the next, beginning at CURRENT. That search takes a missing object for
-        the end of the log. So pass the flag only if the caller knows how far it has shipped, and would notice the loss.
+        listing, by going from one log object to the next, beginning at CURRENT. That costs one request for each object,
+        up to FOLLOWED_OBJECTS_MAX. The search also mistakes a missing object for the end of the log. So pass the flag
+        only if the caller knows how far it has shipped, and would notice the loss.
         """
         damages: list[str] = []
         origin, current = yield from together(
@@ -277,9 +282,13 @@ class Catalog:
             self._start(number, bases, origin, damages), self._last_object(number, current, damages, may_stop_at_hole)
         )
 
-        # `stored` has the points that the log really reaches: the end of its last object, and its start. `claimed` has
-        # those that it once reached, according to the newest base and to CURRENT. If a claimed point is ahead, log
-        # objects have been lost. A point that is known only from an object's name has UNKNOWN_DIGEST.
+        # The timeline's end is the newest point in two lists. `stored` has the points that the log really reaches: the
+        # end of the last log object, and the point in ORIGIN, which is the end while the log is empty. `claimed` has
+        # the points that the log once reached, according to the newest base and to CURRENT. If a claimed point is ahead
+        # of all stored ones, log objects have been lost.
+        #
+        # For the base, and for a damaged log object, only the index in the object's name is known here. Such a point
+        # has UNKNOWN_DIGEST, and no times.
         stored = [Point(last_object, UNKNOWN_DIGEST) if summary is None else summary.end]
         stored += [] if origin is None else [origin.start]
         claimed = [Point(index, UNKNOWN_DIGEST) for index in bases[-1:]] + ([] if current is None else [current.end])
@@ -303,8 +312,12 @@ class Catalog:
     ) -> Work[Point]:
         """Complete an `end` that is known only from an object's name, as when the last log object is damaged.
 
-        Its times and its *stamp*, the hash that identifies its last write, come from the newest point that can still be
-        read: one of `known`, or the end of the second to last log object.
+        Three of its fields come from the points that can still be read: those in `known`, and the end of the second to
+        last log object. A point is *intact* if its digest is known.
+
+        - `time_ns`, the log time that the timeline has reached, is the latest time of these points and of `start`.
+        - `stamp`, a fingerprint of the last client write, comes from the newest intact point.
+        - `write_seen_ns`, when the shipper first read that write by its own clock, comes from the same point.
         """
         first_indexes = yield from self.log_objects(number, 0 if current is None else current.last_object)
         if len(first_indexes) >= 2:
@@ -312,9 +325,11 @@ class Catalog:
             if previous is not None:
                 known = [*known, previous.end]
         time_ns = max(point.time_ns for point in [*known, start or end])
-        last_intact = max([point for point in known if point.digest], key=_point_order, default=end)
-        # Entries between the intact point and `end` may have newer writes. If there are such entries, use
-        # `earlier_stamp`. It identifies the intact point's last write, too, but does not claim that no write follows.
+        intact = [point for point in known if point.digest]  # UNKNOWN_DIGEST is empty, and so false.
+        last_intact = max(intact, key=_point_order, default=end)
+        # A point's `stamp` normally claims that the stamped write is the last one up to that point. Keep that claim
+        # only if `end` directly follows the intact point. Otherwise the entries between them may have newer writes, so
+        # use `earlier_stamp`, which identifies the same write without the claim.
         stamp = last_intact.stamp if last_intact.index + 1 == end.index else last_intact.earlier_stamp
         return attrs.evolve(end, time_ns=time_ns, stamp=stamp, write_seen_ns=last_intact.write_seen_ns)
 

@@ -5,11 +5,13 @@ from them. They come in this order:
 
     StateHead · AccountRows ... · RequestRows ... · EntryRows ... · TransferRows ... · HoldRows ...
 
-Rows are in the order in which the ledger decided them, and holds in that of their ids. Each block has ROWS_MAX rows,
-except the last one of its kind. A kind without rows has no block. So equal states have equal blocks on every node.
+HoldRows are sorted by hold id. All other rows are in the order in which the ledger decided them. Each block has
+ROWS_MAX rows, except the last one of its kind. A kind without rows has no block. So equal states have equal blocks on
+every node.
 
-The first account row is account 1, the next one account 2, and so on. `@opening`, account 0, has no row: its balance is
-in the head. Transfers name accounts by these numbers. Entries name their first transfer by its row.
+The first account row is account 1, the next one account 2, and so on. Account 0 is the system account `@opening`, which
+has no row: its balance is in the head. Transfers name accounts by these numbers. No transfer can name `@opening`, so in
+a transfer the number 0 means "no account" instead. Entries name their first transfer by its row.
 
 If there are history files, the oldest requests and transfers are in those files, and not in the blocks.
 
@@ -51,7 +53,10 @@ class StateNewer(StateInvalid):
 
 @attrs.frozen
 class StateHead:
-    """Which state this is, and how many rows follow."""
+    """Which state this is, and how many rows of each kind it has.
+
+    `requests` and `transfers` also count the rows in history files, so the blocks that follow may have fewer rows.
+    """
 
     applied_index: LogIndex
     last_time_ns: TimeNs
@@ -111,7 +116,8 @@ class AccountRows:
     created_indexes: "array[int]"
     created_times: "array[int]"
     settings: SettingsRows | None = None  # None: all have the defaults
-    # The usage of each account with velocity limits, by row of this block, in order. Limits are in their packed order.
+    # {row of this block: one Usage for each limit}, for the accounts that have velocity limits. The rows are ascending.
+    # An account's limits are sorted by direction and then by period, as `velocity.pack_limits` sorts them.
     velocity: Mapping[int, tuple[Usage, ...]] = attrs.field(factory=dict)
 
 
@@ -153,16 +159,18 @@ class TransferRows:
     """Rows of the history: those that one log entry adds, or a block of a frozen state."""
 
     ids: Sequence[TxId]  # empty in a row of the kind `expire`
-    sources: "array[int]"  # account numbers; 0: no account had this id, or the row names none
+    sources: "array[int]"  # account numbers; 0 if the named account did not exist, or if the row names none
     targets: "array[int]"
     amounts: "array[int]"
     statuses: bytes  # one Reason for each row
-    # One figure, such as the available funds, for each row with a status in `transfers.WITH_AVAILABLE`.
+    # One amount for each row whose status is in `transfers.WITH_AVAILABLE`. The amount explains the refusal: it is the
+    # source's available funds, what was left to reverse, the room below the target's ceiling, the value that a failed
+    # check found, or what the hold still had.
     available: "array[int]"
     # The ids of source and target, for each refused row that has an account number 0. An id is "" if the row names no
     # such account.
     unknown_pairs: list[tuple[AccountId, AccountId]]
-    # The optional columns in which a row has a value, by name. Each has its values by row of this block, in order.
+    # {column: {row of this block: value}}, with ascending rows. Rows without a value, and empty columns, are left out.
     optional: Mapping[str, Mapping[int, Any]] = NO_VALUES
 
     @property
