@@ -11,6 +11,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from datetime import date
+from itertools import product
 from typing import Final
 
 import attrs
@@ -180,7 +181,7 @@ class _Results:
             if (
                 not is_known_sign(name)  # In `EUR 21.60`, the word is a currency and not a customer.
                 and self._is_amount(amount)
-                and await self._search_customer(name, "of this amount", query, day)
+                and await self._search_customer(name, {"of this amount": query}, day)
             ):
                 return True
         return False
@@ -190,14 +191,12 @@ class _Results:
         name, _, words = " ".join(text.split()).partition(" ")
         if not name or not (words or day) or self._is_amount(text) or self._is_amount(words):
             return
-        name = name.removesuffix(":")
+        searches = {"with these words" if words else "made": {"words": words}}
+        amount, other_words = self._split_amount(words)
+        if amount:  # The number may be an amount, or a word of the memo, as in `ann invoice 1042`. Search for both.
+            searches[f"of {amount} with the other words"] = {"amount": amount, "words": " ".join(other_words)}
         with suppress(ValueError, InvalidArgument):  # `read_as_words` has already added a hint for this error.
-            description = "with these words" if words else "made"
-            is_customer = await self._search_customer(name, description, {"words": words}, day)
-            amount, other_words = self._split_amount(words)
-            if is_customer and amount:  # The number may be an amount, or a word of the memo, as in `ann invoice 1042`.
-                query = {"amount": amount, "words": " ".join(other_words)}
-                await self._search_customer(name, f"of {amount} with the other words", query, day)
+            await self._search_customer(name.removesuffix(":"), searches, day)
 
     async def read_as_words_and_amount(self, text: str, day: date | None) -> None:
         """Search `water 21.60` and `21.60 water` by the memo and the total."""
@@ -230,15 +229,19 @@ class _Results:
         has_currency = any(names_currency(word, self.visit.currencies) for word in words)
         return any(map(str.isalpha, "".join(words))) and not has_currency and "=" not in text
 
-    async def _search_customer(self, name: str, description: str, wanted: Mapping[str, str], day: date | None) -> bool:
-        """Search the payments of each owner with this name. Return whether there is such an owner."""
+    async def _search_customer(self, name: str, searches: Mapping[str, Mapping[str, str]], day: date | None) -> bool:
+        """Search the payments of each owner with this name. Return whether there is such an owner.
+
+        `searches` maps the description of each search to its filters. All searches together get TOTALS_SHARE.
+        """
         named = await self._with_whole_name(name, ROWS)
         owners = _owners(named, name)
         self.names_customer |= bool(owners)
-        for owner in owners:
+        for owner, (description, wanted) in product(owners, searches.items()):
             parameter = "prefix" if owner.endswith(":") else "id"  # An owner such as `wallet:ann` is a single account.
             query = {parameter: owner, **wanted}
-            await self._search_payments(f"{description} for {owner}", query, day, TOTALS_SHARE / len(owners))
+            time_share = TOTALS_SHARE / (len(owners) * len(searches))
+            await self._search_payments(f"{description} for {owner}", query, day, time_share)
         if named.next:
             others = attrs.evolve(named, rows=[])
             heading = f"Further accounts with the name {name}, whose payments were not searched"
