@@ -10,8 +10,11 @@ The ledger pays an id only once. So a file without ids is paid again exactly if 
 | has gained or lost a HASHED column | It is refused, and the error says how to go on with it. |
 | has gained value dates or labels, or has other labels or none | It is refused, too. |
 | has all its value dates changed | It is a new file, and is paid. But other_order.py refuses a changed --date-order. |
-| has only some value dates changed | It is refused if a sample of its rows shows the change. |
+| has only some value dates changed | That depends on its first and its last dated row (see below). |
 | has another row, or is sent under another run | It is a new file, and is paid. |
+
+Only the first and the last dated row are compared with their records. If no row of the file has one of these recorded
+days any more, it is a new file. Otherwise it keeps its ids, and is refused if either of the two rows has another day.
 
 The HASHED columns are memo, reference, reverses and transaction, whose values go into the ids. `run` is the name given
 with --run or --batch-id. A file is "started" under some ids if the ledger has recorded its first row that needs such an

@@ -131,6 +131,6 @@ def _find_signs(account: str, items: Iterable[ReconciledItem]) -> str:
     """Return "same" or "opposite", depending on how the signs of most references compare in file and ledger."""
     same, opposite = count_signs(items)
     if same == opposite and same != 0:
-        message = f"the references that have the same sign as in {account} are as many as those with the opposite sign"
+        message = f"as many references have the opposite sign as have the same sign as in {account} ({same} each)"
         raise InvalidArgument(Refusal(Code.INVALID_ARGUMENT, "SIGNS_UNCLEAR", message))
     return "opposite" if opposite > same else "same"

@@ -193,7 +193,7 @@ def _verdict(report: Report) -> str:
     if not report.log_damaged:
         return f"DAMAGED, {damages}"
     what = "log and ledger are" if report.ledger.index == report.log.last_index else "the log is"
-    return f"DAMAGED, {damages}; {what} shown up to index {report.log.last_index}, where the log's damage begins"
+    return f"DAMAGED, {damages}; {what} shown up to index {report.log.last_index}, after which the log is damaged"
 
 
 def _table(files: Sequence[FileLine]) -> list[str]:

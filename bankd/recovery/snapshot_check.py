@@ -54,7 +54,7 @@ class SnapshotCheck:
     content: Content | None
     damage: Finding | None
     is_foreign: bool = False  # the snapshot belongs to another cluster
-    lacks_history: bool = False  # a history file is missing or damaged, but a starting node would still use it
+    lacks_history: bool = False  # a history file is missing or damaged, but a node would still start from the snapshot
 
     @property
     def index(self) -> LogIndex:

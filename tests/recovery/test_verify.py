@@ -160,7 +160,7 @@ def test_log_and_ledger_are_reported_up_to_the_first_damage(bank):
     report = verify(bank)
     assert (report.log.last_index, report.ledger.index, report.ledger.accounts, report.ledger.transfers) == (3, 3, 2, 0)
     assert as_text(report).splitlines()[-1] == (
-        "verdict  DAMAGED, 1 damage; log and ledger are shown up to index 3, where the log's damage begins"
+        "verdict  DAMAGED, 1 damage; log and ledger are shown up to index 3, after which the log is damaged"
     )
 
 

@@ -5,8 +5,8 @@ So a Parquet file has the same checks, ids and results as the same rows in anoth
 An amount of 1250 can mean 1250.00 (major units) or 12.50 (minor units). The type of its column decides:
 
 - Text, and decimals with digits after the point, are in major units as in CSV, unless the user states minor units. But
-  if all amounts of the file are whole numbers, the user must state the units, because our own JSON has minor units as
-  text.
+  if all amounts of the file are texts of whole numbers, such as "1250", the user must state the units, because our own
+  JSON has minor units as text.
 - For integers, floats, and decimals without such digits, the user must state the units, since both meanings are common.
 - A file of `bankctl export` always has minor units, and names their exponent.
 

@@ -175,10 +175,10 @@ class Rules:
     def link(self, leg: Leg, leg_id: TxId, caller: str, source: int, target: int) -> Verdict:
         """Decide one leg of a chain: a transfer or a hold of what the preceding legs have not covered (K53).
 
-        A leg of a waterfall goes to `_pay_target`. Every leg carries the amount of the whole chain. If that is 100 and
-        the first source gave 30, the second is asked for 70. With `up_to`, a source may give less than that, and leave
-        the rest to the next leg. Without `up_to`, a shortfall is refused with INSUFFICIENT_FUNDS, and the figure is
-        what the sources so far could give together. A closed or expired source can give nothing.
+        Every leg carries the amount of the whole chain. If that is 100 and the first source gave 30, the second is
+        asked for 70. With `up_to`, a source may give less than that, and leave the rest to the next leg. Without
+        `up_to`, a shortfall is refused with INSUFFICIENT_FUNDS, and the figure is what the sources so far could give
+        together. A closed or expired source can give nothing. `_pay_target` decides the legs of a waterfall instead.
         """
         values = leg.values
         is_hold = leg.kind is LegKind.HOLD

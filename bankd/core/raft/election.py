@@ -109,7 +109,7 @@ class Election:
         """The number of ticks until the election timeout, or 1 while `tick_follower` must run on every tick."""
         if self._state.now_tick < self._take_over_until_tick:
             return 1
-        # The timer restarts when the vote becomes durable, so no ticks from before that moment may be left to count.
+        # The timer restarts when the vote becomes durable. Count each tick at once, or it would count after that.
         if self._state.is_storing_vote:
             return 1
         return self._election_timeout_ticks - self._state.election_elapsed_ticks

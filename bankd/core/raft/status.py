@@ -156,8 +156,8 @@ class RaftStatus:
     def confirms_reads(self) -> bool:
         """Whether this node has recently confirmed or forwarded a steady stream of reads.
 
-        This counts *rounds*: the ReadIndex rounds that this node has sent as the leader, and the reads that it has
-        forwarded as a follower. A steady stream is a series of rounds, each within a heartbeat interval of the last.
+        Only a follower counts *rounds*: each new ReadIndex round in its leader's heartbeats, and each read that it
+        forwards. A steady stream is a series of rounds, each within a heartbeat interval of the last.
 
         A short series does not count. Even without any client, each member causes one round a second, to learn the age
         of its state, and these rounds may happen to follow each other closely.

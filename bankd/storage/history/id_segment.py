@@ -268,7 +268,7 @@ class Segment:
     def part(self, number: int, parts: int) -> Table:
         """Divide all hashes into `parts` equal ranges, and read the records in range `number`.
 
-        `parts` is a power of two. It is the part count of the segment that a merge is writing, not of this one.
+        `parts` is a power of two, and need not be the number of parts in which this segment was written.
         """
         first_bucket = number * self._buckets // parts
         last_bucket = ((number + 1) * self._buckets - 1) // parts

@@ -102,7 +102,7 @@ def has_name(account: Account, name: str) -> bool:
 def owner_of(account: Account, name: str) -> str:
     """Return the prefix that all accounts of the person `name` share, such as `wallet:ann:` for `wallet:ann:paid`.
 
-    Return the whole id if it ends with the name, as `wallet:ann` does, or if none of its parts equals the name.
+    Return the whole id if it has the name only at its end, as `wallet:ann` does, or has it nowhere as whole parts.
     """
     parts = account.account.split(":")
     for count in range(1, len(parts)):

@@ -260,7 +260,7 @@ class Tally:
             yield None
 
     def _find_funded(self, numbers: range) -> None:
-        """Set each group's `funded_account`: its oldest account with an initial balance and a closing balance above 0.
+        """Set each line's `funded_account`: its oldest account with an initial balance and a closing balance above 0.
 
         In a group of assets such an account is a mistake, because the balance of an asset is below 0.
         """
