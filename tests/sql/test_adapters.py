@@ -32,6 +32,8 @@ def test_wrong_setup_is_refused_at_once(app, bank, async_bank):
         Outbox(bank, app.observer, name="shop")
     with pytest.raises(TypeError, match="is async"):
         app.on("done", "new", handler)
+    with pytest.raises(TypeError, match="is async"):
+        app.outbox.on_lost("new")(handler)
     with pytest.raises(ValueError, match="already has an on_done handler"):
         app.on("done", "note", print)
 

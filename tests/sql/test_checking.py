@@ -2,6 +2,8 @@
 
 from datetime import UTC, datetime
 
+import attrs
+
 from bankd.sql.core.bank import Bank
 from tests.sql.apps import once
 from tests.sql.repair.support import DAY, lines
@@ -28,3 +30,14 @@ def test_check_reads_everything_again_if_its_checkpoint_is_reset_meanwhile(app, 
     app.outbox.check()
     with overtaken(app, Bank, "list_transfers", lambda: app.outbox.check(prefix="cy", from_start=True)):
         assert app.outbox.check().only_in_bank == ("a", "b")
+
+
+def test_first_check_reads_on_after_a_page_without_payments(app, ledger, monkeypatch):
+    async def list_after_an_empty_page(bank, *, page_token, **options):
+        page = await list_transfers(bank, page_token="", **options)
+        return page if page_token else attrs.evolve(page, transfers=(), next_page_token="more")
+
+    ledger.transfer("ann", "bob", 1, tx_id="a", labels=LABELS)
+    list_transfers = Bank.list_transfers
+    monkeypatch.setattr(Bank, "list_transfers", list_after_an_empty_page)
+    assert app.outbox.check().only_in_bank == ("a",)

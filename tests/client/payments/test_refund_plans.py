@@ -88,6 +88,19 @@ def test_plan_has_each_account_once_and_nothing_for_a_refund_that_was_made(bank)
     assert (again.changes, again.repeated, again.legs) == ((), True, refund.legs)
 
 
+def test_amount_needs_pro_rata_if_an_account_stands_for_legs_to_several_targets(bank):
+    pay(bank, [("ann", "gift", 5_00), ("s:2", "gift", 2_00), ("gift", "fees", 1_00)])
+    error = changes(bank, bank.reverse_transaction, "order", amount=50, payer=["ann", "gift"], account="ann")
+    assert "pro_rata" in str(error)
+
+
+def test_capture_beside_a_transfer_from_another_source_is_refunded_from_the_last_leg(bank):
+    bank.submit([legs.hold("ann", "s:1", 5_00), legs.hold("s:2", "s:1", 5_00)], tx_id="held")
+    capture = legs.capture("held#2", source="s:2", target="s:1")
+    bank.submit([capture, legs.transfer("gift", "s:1", 3_00)], tx_id="order")
+    assert changes(bank, bank.reverse_transaction, "order", amount=4_00) == {"gift": 3_00, "s:2": 1_00, "s:1": -4_00}
+
+
 STORIES = {  # the legs, the refused arguments, a part of the error, and the result of each call that it advises
     "a shared bill, of which the shop passes tax on": (
         [*SHARES, ("s:1", "fees", 7_00)],

@@ -74,3 +74,15 @@ def test_source_that_has_closed_since_the_list_counts_as_a_lack_of_funds(bank, m
     list_sources = ClientLookups.sources
     monkeypatch.setattr(ClientLookups, "sources", list_as_open)
     assert bank.try_spend(ANN, "shop", 3).error.shortfall == 3
+
+
+def test_source_shows_what_it_can_pay_and_no_figure_if_it_has_no_floor(bank):
+    grant(bank, [5, None])
+    assert [account.available for account in bank.iter_accounts(prefix="ann:")] == [5, None]
+
+
+def test_frozen_source_does_not_count_as_a_lack_of_funds(bank):
+    grant(bank, [5])
+    bank.update_account("ann:0", state="frozen")
+    error = bank.try_spend(ANN, "shop", 1).error
+    assert (error.reason, "could pay" in str(error), "shortfall" in error.metadata) == ("ACCOUNT_FROZEN", False, False)

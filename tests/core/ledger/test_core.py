@@ -1,5 +1,7 @@
 """What the ledger tells its driver: counts, balances for other threads, and what it needs from history files."""
 
+import tracemalloc
+
 import attrs
 import pytest
 
@@ -119,6 +121,25 @@ def test_forgetting_ends_after_the_index_has_given_its_memory_back(bank, monkeyp
     assert (bank.ledger.freeze().first_row, bank.ledger.can_forget) == (10, True)
     bank.ledger.forget(steps=100)
     assert not bank.ledger.can_forget
+
+
+def test_forgotten_rows_leave_the_index_of_their_accounts():
+    def index_bytes():
+        traces = tracemalloc.take_snapshot().filter_traces([tracemalloc.Filter(True, "*/account_index.py")]).traces
+        return sum(trace.size for trace in traces)
+
+    bank = Bank(SpilledLedger(files=Files(file_rows=400, extra_rows=())))
+    bank.apply(create("a", 400, "open a"), create("b", 0, "open b"))
+    bank.submit(*[(f"t{number}", "a", "b", 1) for number in range(400)])
+    bank.ledger.spill()
+    tracemalloc.start()
+    try:
+        bank.ledger.read(ListTransfers(account="a", limit=1))
+        before = index_bytes()
+        bank.ledger.forget()
+        assert index_bytes() < before / 2
+    finally:
+        tracemalloc.stop()
 
 
 def test_blocks_come_from_memory_from_its_first_row_on(bank):
