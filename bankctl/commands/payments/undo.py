@@ -33,7 +33,7 @@ from bankd.errors import Exit, InvalidArgument, NotAllowed
 from bankd.types import PAYMENT_KINDS, LegKind
 
 RUN_AGAIN: Final = "run the same command again for the rest"
-NAMED_MAX: Final = 10  # ids in a warning
+NAMED_MAX: Final = 10  # ids or callers in a warning
 # The kinds of legs that need no warning, because a reversal undoes them or because they have changed nothing.
 _UNDONE_OR_HARMLESS: Final = frozenset({*PAYMENT_KINDS, LegKind.HOLD, LegKind.EMPTY, LegKind.CHECK})
 
@@ -102,6 +102,8 @@ def reverse_selected(
         raise usage(
             error.refusal.message, "divide it with --since and --until, and begin with the latest part"
         ) from None
+    if caller is None and (warning := _warning_of_callers(plan)):
+        printer.warn(warning)
     for warning in _warnings(plan, holds=holds, keep_dates=keep_dates):
         printer.warn(warning)
     if plan.denied and dry_run:
@@ -147,6 +149,23 @@ def _send(context: CommandContext, plan: UndoPlan) -> UndoResult:
 
     with context.printer.progress() as progress:
         return context.bank.undo(plan, timeout_s=context.left_s(), on_progress=note_progress)
+
+
+def _warning_of_callers(plan: UndoPlan) -> str | None:
+    """Return a warning if several callers made the selected payments.
+
+    Labels and references cover the whole bank, so two tenants may have used the same one. That is not an error, because
+    one job may also use several tokens. Payments that are already reversed count, too: after one tenant's undo, a
+    second run would take back only the other tenant's payments.
+    """
+    counts = Counter(reversal.payment.transaction.caller for reversal in plan.reversals)
+    if len(counts) < 2:
+        return None
+    largest_first = sorted(counts, key=lambda name: (-counts[name], name))
+    shares = [f"{counts[name]:,} by {name or 'a caller without a name'}" for name in largest_first[:NAMED_MAX]]
+    listed = ", ".join(shares) + (", ..." if len(counts) > NAMED_MAX else "")
+    hint = "to undo only the payments of one caller, add --caller NAME"
+    return f"{len(counts):,} callers made the selected payments: {listed} ({hint})"
 
 
 def _warnings(plan: UndoPlan, *, holds: bool, keep_dates: bool) -> Iterator[str]:
