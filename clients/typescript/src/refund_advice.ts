@@ -75,7 +75,9 @@ function onPayerAlone(original: RecordedTransaction, given: RefundOptions, wante
   const leg = written({ from: to, to: from, amount: wanted.amount, ...(currency && { currency }), reverses: txId });
   const labels = needsLabel(part, rests) ? `, ${written({ labels: { [LABEL]: TO_PAYER } })}` : '';
   const merge = labels && ', and merge your own labels into these';
-  return `to refund this payer alone, at the cost of ${to}, call submit({ txId, legs: [legs.transfer({ ${leg} })]${labels} })${merge}`;
+  // planRefund gives this advice, too, and its caller does not expect money to move.
+  const reminder = '; submit pays at once, and only planRefund pays nothing';
+  return `to refund this payer alone, at the cost of ${to}, call submit({ txId, legs: [legs.transfer({ ${leg} })]${labels} })${merge}${reminder}`;
 }
 
 function onUnclearPrice(original: RecordedTransaction, given: RefundOptions, wanted: RefundOptions): string {

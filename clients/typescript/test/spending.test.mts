@@ -117,6 +117,15 @@ test('a tenant with a hidden leg is told the leg that it can refund', async () =
   assert.throws(() => selectOrAdvise(seen, { amount: 10n, payer: 'tn:ann' }), { message: /up to 9 .*of tn#1/ });
 });
 
+test('a preview that advises submit says that submit pays', async () => {
+  await Promise.all([grant('pv:ann', 60n), grant('pv:bob', 40n), grant('pv:clearing', 0n), grant('pv:shop', 0n), grant('pv:fees', 0n)]);
+  const moves = [['pv:ann', 'pv:clearing', 60n], ['pv:bob', 'pv:clearing', 40n], ['pv:clearing', 'pv:shop', 97n], ['pv:clearing', 'pv:fees', 3n]] as const;
+  await bank.submit({ txId: 'pv', legs: moves.map(([from, to, amount]) => legs.transfer({ from, to, amount })) });
+  await assert.rejects(bank.planRefund('pv', { amount: 30n, payer: 'pv:ann' }), { message: /call submit\(.*; submit pays at once, and only planRefund pays nothing/ });
+  // Advice that only adds an option stays a preview.
+  await assert.rejects(bank.planRefund('pv', { amount: 30n }), ({ message }: Error) => message.includes('add proRata') && !message.includes('submit'));
+});
+
 test('among more than a page of accounts, a payment has 100 sources unless they leave little margin', async () => {
   const names = Array.from({ length: 1110 }, (_, number) => `d:${String(number).padStart(4, '0')}`);
   await bank.submitMany(names.map((name, number) => ({ legs: granting(name, number < 1000 ? 0n : 10n) })));
