@@ -6,6 +6,7 @@ import re
 import pytest
 
 from bankd.web import create_app
+from tests import ROOT
 from tests.web.checked_api import api_of
 
 pytestmark = pytest.mark.slow
@@ -91,3 +92,21 @@ def test_advised_label_is_merged_with_those_of_the_caller(api):
     assert detail[end:].startswith(", and merge your own labels into these"), detail
     status, refund = api.post("reversals", "key", advised | {"labels": advised["labels"] | own})
     assert (status, refund["labels"]) == (201, {"bankd.refund": "payer", "ticket": "7"})
+
+
+def test_a_plan_with_the_field_that_the_manual_names_for_the_key_agrees_with_the_reversal(api):
+    manual = " ".join((ROOT / "docs/guide/http.md").read_text().split())
+    [field] = re.findall(r"add the reversal's key to the body as `(\w+)`", manual)
+    body = {"original": "order#1", "amount": 2_00}
+    assert api.post("reversals", "refund", body)[0] == 201
+    status, plan = api.post("refund-plans", None, body | {field: "refund"})
+    assert (status, plan["repeated"], plan["changes"]) == (200, True, [])
+    other = body | {"amount": 2_10}
+    assert api.post("refund-plans", None, other | {field: "refund"})[0] == 409
+    assert api.post("reversals", "refund", other)[0] == 409
+
+
+@pytest.mark.parametrize("key", ["order", "100%"])
+def test_a_plan_ignores_a_header_that_is_not_the_key_of_the_reversal(api, key):
+    status, plan = api.post("refund-plans", key, {"original": "order#1", "amount": 2_00})
+    assert (status, [change["amount"] for change in plan["changes"]]) == (200, ["200", "-200"])

@@ -318,7 +318,8 @@ async def dry_run(bank: BankClient, given: bodies.NewDryRun) -> Json:
 async def plan_refund(bank: BankClient, given: bodies.NewRefundPlan) -> object:
     """See what a reversal would pay, and record nothing.
 
-    The body is that of a reversal, and so is the problem if the reversal would be refused. It needs no key.
+    The body is that of a reversal, and so is the problem if the reversal would be refused. It needs no key, and
+    ignores the header `Idempotency-Key`. To preview a retry, give the reversal's key as `tx_id`.
     """
     arguments, is_one_transfer = await _refund_arguments(bank, given)
 
