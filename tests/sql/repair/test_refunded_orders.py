@@ -9,7 +9,7 @@ import pytest
 from bankd import legs
 from bankd.sql import calls
 from tests.sql.apps import METADATA, BlockingApp, balances_of, move, once
-from tests.sql.repair.support import follow, lines, lost_by_database
+from tests.sql.repair.support import DAY, follow, lines, lost_by_database
 from tests.sql.steps import killed_at
 
 AGREE = "the database and the bank agree"
@@ -270,3 +270,31 @@ def test_advised_refund_or_release_turns_no_other_order_into_a_question(app, led
     app.pay("undo", undo, then=None)
     assert lines(app.outbox.repair()) == ["adopt order:1", "record order:1:royalty"]
     assert (app.notes(), ledger.get_balance("ann").available) == (["order:1"], 40)
+
+
+@pytest.mark.slow
+@once
+@pytest.mark.parametrize("story", ["paid", "reversed", "another payee", "only expired"])
+@pytest.mark.parametrize("how", ["capture", "settle"])
+def test_charge_after_the_expiry_of_a_follow_up_hold_is_pointed_out(app, ledger, how, story):
+    """The hold reserves 5 for cy. Only a charge that belongs to that hold, and is still paid, needs a check."""
+    hold = "order:1:share"
+    with lost_by_database(app):
+        order(app)
+        ledger.reverse("order:1:royalty")
+        app.pay(hold, [legs.hold("bob", "cy", 5, expires_in=DAY)], then=None)
+        app.pay("other", [legs.hold("bob", "ann", 5, expires_in=DAY)], then=None)
+        ledger.clock.advance(2 * DAY)
+        is_own = story != "another payee"
+        if how == "capture":  # The ledger does not validate the id of a hold that has ended.
+            charge = [legs.capture(hold, 5, source="bob", target="cy" if is_own else "ann", beyond_hold=True)]
+        else:
+            charge = calls.settle(hold if is_own else "other", 5, beyond_hold=True)
+        if story != "only expired":
+            app.pay("payout", charge, then=None)
+        if story == "reversed":
+            ledger.reverse_transaction("payout")
+        ledger.reverse("order:1")
+    result = app.outbox.repair()
+    assert (pointed_out(result), balances_of(ledger)["cy"]) == (([hold], 5) if story == "paid" else ([], 0))
+    assert (f"{hold}  its hold was captured by payout" in str(result)) == (story == "paid")

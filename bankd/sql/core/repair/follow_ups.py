@@ -16,17 +16,21 @@ recorded. If the operator loses that report, a repair with `from_start` finds th
 entries, which the outbox has recreated from the ledger.
 """
 
+from collections.abc import AsyncIterator
 from typing import Any
 
 from bankd.client import Hold, Transaction, Transfer
+from bankd.client.payments.links import is_capture_of
+from bankd.client.rules.rows import charged_hold, transaction_id
 from bankd.core.labels import THEN_LABEL
 from bankd.sql.core import marks
+from bankd.sql.core.database import BATCH_ROWS
 from bankd.sql.core.entries import Entry, State
 from bankd.sql.core.marks import Mark
 from bankd.sql.core.repair.run import Run
 from bankd.sql.core.results import TAKE_BACK_ADVICE, RepairStep
 from bankd.sql.core.sender import Sender
-from bankd.types import LegKind
+from bankd.types import LINEARIZABLE, LegKind
 
 
 async def point_out(run: Run, sender: Sender[Any]) -> None:
@@ -45,11 +49,14 @@ async def _warnings(run: Run, sender: Sender[Any]) -> dict[str, str]:
     """Return a warning for each affected follow-up that has money left to reverse or to release, by its id."""
     affected = await _affected_follow_ups(run, sender)
     their_legs = {leg.tx_id for payment, _ in affected.values() for leg in payment.legs}
+    placed = [leg for payment, _ in affected.values() for leg in payment.legs if leg.kind is LegKind.HOLD]
+    late_charges = await _late_charges(run, sender, placed)
     warnings = {}
     for tx_id, (payment, cause) in affected.items():
         holds = [await sender.bank.hold(leg.tx_id) for leg in payment.legs if leg.kind is LegKind.HOLD]
         # A capture that belongs to an affected follow-up gets that payment's warning, and is not named twice.
-        captures = [capture for capture in await _paid_captures(sender, holds) if capture not in their_legs]
+        paid = await _paid_captures(sender, holds, late_charges)
+        captures = [capture for capture in paid if capture not in their_legs]
         if captures:
             warnings[tx_id] = f"its hold was captured by {', '.join(captures)}; {cause} {TAKE_BACK_ADVICE}"
         elif any(map(_is_paid, payment.legs)) or any(hold.held for hold in holds):
@@ -115,9 +122,45 @@ async def _recorded_payment(sender: Sender[Any], tx_id: str) -> Transaction | No
     return None if payment is None or any(leg.reverses for leg in payment.legs) else payment
 
 
-async def _paid_captures(sender: Sender[Any], holds: list[Hold]) -> list[str]:
-    """Return the ids of the captures of these holds that have not been reversed in full."""
+async def _late_charges(run: Run, sender: Sender[Any], holds: list[Transfer]) -> dict[str, list[str]]:
+    """Return the ids of the legs that have charged for a hold after its end, by the id of the hold.
+
+    `holds` are the rows that placed the holds. `Hold.rows` lack such legs, so this searches the history of an account
+    of each hold. client/payments/late_captures.py does the same, but not through the public calls that `Bank` uses.
+    """
+    by_account: dict[str, dict[str, Transfer]] = {}
+    for hold in holds:
+        by_account.setdefault(run.own_account([hold]) or hold.source, {})[hold.tx_id] = hold
+    charges: dict[str, list[str]] = {}
+    for account, by_id in by_account.items():
+        since_ns = min(hold.time_ns for hold in by_id.values())
+        async for row in _rows_that_may_name_holds(sender, account, since_ns):
+            if row.named_hold in by_id and is_capture_of(row, by_id[row.named_hold]):
+                charges.setdefault(row.named_hold, []).append(row.tx_id)
+            elif (hold_id := charged_hold(row)) in by_id and row.ok and row.source == by_id[hold_id].source:
+                # A late `settle` pays with transfers, and names the hold in another leg, which moves no money.
+                settlement = await sender.bank.transaction(transaction_id(row))
+                charges.setdefault(hold_id, []).extend(leg.tx_id for leg in settlement.legs)
+    return charges
+
+
+async def _rows_that_may_name_holds(sender: Sender[Any], account: str, since_ns: int) -> AsyncIterator[Transfer]:
+    kinds = [LegKind.CAPTURE, LegKind.EMPTY, LegKind.CHECK]
+    token = ""
+    while True:
+        page = await sender.bank.list_transfers(
+            account=account, kinds=kinds, since=since_ns, limit=BATCH_ROWS, page_token=token, read=LINEARIZABLE
+        )
+        for row in page.transfers:
+            yield row
+        if not (token := page.next_page_token):
+            return
+
+
+async def _paid_captures(sender: Sender[Any], holds: list[Hold], late_charges: dict[str, list[str]]) -> list[str]:
+    """Return the ids of the captures and late charges of these holds that have not been reversed in full."""
     ids = [row.tx_id for hold in holds for row in hold.rows if row.kind is LegKind.CAPTURE]
+    ids += [tx_id for hold in holds for tx_id in late_charges.get(hold.id, ())]
     captures = [await sender.bank.get_transfer_status(tx_id) for tx_id in ids]  # `Hold.rows` do not show reversals.
     return [capture.tx_id for capture in captures if capture is not None and _is_paid(capture)]
 
