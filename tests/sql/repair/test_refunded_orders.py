@@ -298,3 +298,34 @@ def test_charge_after_the_expiry_of_a_follow_up_hold_is_pointed_out(app, ledger,
     result = app.outbox.repair()
     assert (pointed_out(result), balances_of(ledger)["cy"]) == (([hold], 5) if story == "paid" else ([], 0))
     assert (f"{hold}  its hold was captured by payout" in str(result)) == (story == "paid")
+
+
+@pytest.mark.slow
+@once
+@pytest.mark.parametrize(
+    ("reverses", "share", "is_share_reversed", "to_check"),
+    [
+        pytest.param("deposit", 5, False, ["order:1:end", "order:1:end:tip"], id="returns a deposit and pays"),
+        pytest.param("deposit", 5, True, ["order:1:end:tip"], id="its payment is reversed"),
+        pytest.param("deposit", 0, False, [], id="only returns a deposit"),
+        pytest.param("order:1", 5, False, [], id="refunds the order and keeps a fee"),
+    ],
+)
+def test_follow_up_that_refunds_and_pays_is_pointed_out_unless_it_refunds_the_order(
+    app, ledger, reverses, share, is_share_reversed, to_check
+):
+    app.on("done", "end", lambda session, tx, data: app.add(session, move("bob", "ann", 1), tx_id=f"{tx.tx_id}:tip"))
+    app.outbox.on_lost("end")(lambda tx: None)
+    ledger.transfer("ann", "bob", 10, tx_id="deposit")
+    with lost_by_database(app):
+        order(app)
+        ledger.reverse("order:1:royalty")
+        charge = move("ann", "cy", share) if share else []
+        app.pay("order:1:end", [*move("bob", "ann", 10, reverses=reverses), *charge], then="end")
+        app.outbox.flush()
+        if is_share_reversed:
+            ledger.reverse("order:1:end#2")
+        if reverses == "deposit":
+            ledger.reverse("order:1")
+    assert pointed_out(app.outbox.repair()) == to_check
+    assert balances_of(ledger)["cy"] == (0 if is_share_reversed else share)

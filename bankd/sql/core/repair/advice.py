@@ -16,6 +16,7 @@ from typing import Final
 
 from bankd import errors
 from bankd.client import Hold, Transaction
+from bankd.client.rules.totals import is_charge
 from bankd.sql.core import resending
 from bankd.sql.core.bank import Bank
 from bankd.sql.core.database import BATCH_ROWS
@@ -102,6 +103,12 @@ def replacement_advice(entry: Entry) -> str:
     """
     how = f"with the bank's client and a new id, with the first amounts {entry.amounts_json}"
     return f"make it yourself {how}, and call dismiss({entry.tx_id!r})"
+
+
+def is_pure_refund(payment: Transaction) -> bool:
+    """Whether a payment is a refund that neither charges nor reserves money, so that nothing of it can be undone."""
+    is_refund = any(leg.reverses for leg in payment.legs)
+    return is_refund and not any(is_charge(leg) or leg.kind is LegKind.HOLD for leg in payment.legs)
 
 
 async def describe_expired(expiries: Expiries, holds: Sequence[Hold]) -> str:

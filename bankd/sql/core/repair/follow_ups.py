@@ -22,11 +22,13 @@ from typing import Any
 from bankd.client import Hold, Transaction, Transfer
 from bankd.client.payments.links import is_capture_of
 from bankd.client.rules.rows import charged_hold, transaction_id
+from bankd.client.rules.totals import is_charge
 from bankd.core.labels import THEN_LABEL
 from bankd.sql.core import marks
 from bankd.sql.core.database import BATCH_ROWS
 from bankd.sql.core.entries import Entry, State
 from bankd.sql.core.marks import Mark
+from bankd.sql.core.repair.advice import is_pure_refund
 from bankd.sql.core.repair.run import Run
 from bankd.sql.core.results import TAKE_BACK_ADVICE, RepairStep
 from bankd.sql.core.sender import Sender
@@ -116,10 +118,17 @@ async def _why_skipped(sender: Sender[Any], entry: Entry) -> str:
 
 
 async def _recorded_payment(sender: Sender[Any], tx_id: str) -> Transaction | None:
-    """Return a payment if the outbox has recorded it, and it is no refund."""
+    """Return a payment if the outbox has recorded it, unless it only refunds, or refunds its own order."""
     entry = await sender.entries.find(tx_id)
     payment = await sender.surviving_payment(entry) if entry is not None and entry.state == State.DONE else None
-    return None if payment is None or any(leg.reverses for leg in payment.legs) else payment
+    return None if payment is None or is_pure_refund(payment) or _refunds_its_order(payment) else payment
+
+
+def _refunds_its_order(payment: Transaction) -> bool:
+    """Whether a payment reverses a leg of its own order. Its other legs, such as a cancellation fee, must stay."""
+    # "order#2" may be a transaction, or the second leg of "order".
+    refunded_ids = {tx_id for leg in payment.legs for tx_id in (leg.reverses, leg.reverses.rpartition("#")[0]) if tx_id}
+    return not refunded_ids.isdisjoint(_order_ids(payment.tx_id))
 
 
 async def _late_charges(run: Run, sender: Sender[Any], holds: list[Transfer]) -> dict[str, list[str]]:
@@ -166,5 +175,5 @@ async def _paid_captures(sender: Sender[Any], holds: list[Hold], late_charges: d
 
 
 def _is_paid(row: Transfer) -> bool:
-    """Whether a row has moved money that has not been reversed in full."""
-    return row.kind in (LegKind.TRANSFER, LegKind.CAPTURE) and row.reversed < row.amount
+    """Whether a row is no refund, and has moved money that has not been reversed in full."""
+    return is_charge(row) and row.reversed < row.amount
