@@ -40,8 +40,14 @@ LEFT_CAPTURE_ADVICE: Final = (
     "add a capture of what is owed to the outbox, with beyond_hold, a new id, and the same then, data and key; "
     "keep the entry's other legs, reference and labels, and repeat its refused refunds for the new id"
 )
+LEFT_LEGS_ADVICE: Final = (
+    "only if the money is owed and your program makes no next attempt, "
+    "add the entry's other legs to the outbox, with a new id, and the same then, data, key, reference and labels; "
+    "repeat its refused refunds for the new id"
+)
 _SUMMARY_BY_ADVICE: Final = {
     LEFT_CAPTURE_ADVICE: "{count} pending capture{s} left out",
+    LEFT_LEGS_ADVICE: "{count} pending release{s} or extension{s} left out",
     TAKE_BACK_ADVICE: "{count} payment{s} that may have to be taken back",
 }
 _ALL_AGREE: Final = "the database and the bank agree"

@@ -484,3 +484,26 @@ def test_capture_of_a_hold_that_a_person_has_released_is_asked_about(app, ledger
     app.pay("paid", [legs.capture("h", **PAIR)])
     (bank := restore(0, HOLD)).release("h")
     assert (repaired(app, bank), balances_of(bank)["bob"]) == (["ask paid"], 0)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("leg", [legs.release("h", **PAIR), legs.extend("h", 5, **PAIR)], ids=["release", "extend"])
+@pytest.mark.parametrize("story", ["expired", "lost and expired", "open", "no fee"])
+def test_pending_fee_beside_a_release_or_extension_of_an_expired_hold_is_counted(app, ledger, restore, leg, story):
+    if story == "lost and expired":
+        app.pay("h", HOLD)
+    fee = move("ann", "cy", 7)
+    app.promise("cancel", [leg, legs.check("ann", balance_min=0)] if story == "no fee" else [leg, *fee])
+    bank = restore(0 if story == "open" else 2, () if story == "lost and expired" else HOLD)
+    is_left_out = story.endswith("expired")
+    for is_dry in True, False:
+        result = app.outbox.repair(dry_run=is_dry)
+        assert str(result).endswith("; check by hand: 1 pending release or extension left out") == is_left_out
+    assert (result.ok, lines(result)[-1], EXPIRED in str(result)) == (True, "leave cancel", is_left_out)
+    assert "add a capture" not in str(result)  # That would charge ann for an order that she has cancelled.
+    app.outbox.flush()
+    assert balances_of(bank)["cy"] == (7 if story == "open" else 0)
+    if is_left_out:
+        assert "add the entry's other legs to the outbox, with a new id" in str(result)
+        app.pay("cancel:again", fee)
+        assert balances_of(bank) == {"ann": 93, "bob": 0, "cy": 7}

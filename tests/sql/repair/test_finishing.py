@@ -79,3 +79,14 @@ def test_process_without_the_handlers_can_dismiss_an_entry(app, ask_about):
     ask_about(move("bob", "cy", 1), then="note")
     app.new_outbox().dismiss("a:fee")
     assert (app.states()["a:fee"], app.notes()) == ("refused", [])
+
+
+@pytest.mark.slow
+def test_fee_beside_the_release_of_an_expired_hold_is_announced_and_counted(app, ledger, ask_about):
+    ledger.submit(HOLD, tx_id="h")
+    ledger.clock.advance(2 * DAY)
+    assert f"it will be refused, because {EXPIRED}" in ask_about([legs.release("h", **PAIR), *move("ann", "cy", 7)])
+    for is_dry in True, False:
+        report = str(app.outbox.repair(send_new=True, dry_run=is_dry))
+        assert f"{EXPIRED}; finish the repair; then" in report
+        assert report.endswith("1 pending release or extension left out")

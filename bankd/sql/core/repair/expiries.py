@@ -39,7 +39,7 @@ from bankd.sql.core.entries import Entry, State
 from bankd.sql.core.repair.run import Run
 from bankd.sql.core.resending import Senders
 from bankd.sql.core.sender import Sender
-from bankd.types import BALANCE_MAX, EXPIRES_IN_MS_DEFAULT, HoldState, LegKind
+from bankd.types import BALANCE_MAX, EXPIRES_IN_MS_DEFAULT, PAYMENT_KINDS, HoldState, LegKind
 
 _RELEASE_PREFIX: Final = "expired:"  # followed by the id of a hold
 _CHANGE_PREFIX: Final = "changed:"  # followed by the id of a payment
@@ -305,7 +305,7 @@ async def expired_holds_captured_by(bank: Bank, entry: Entry) -> list[Hold]:
 
     The bank refuses such an entry now, although the old bank may have paid it before the expiry.
     """
-    return await _expired_among(bank, await _captured_holds(bank, entry))
+    return await expired_among(bank, await _captured_holds(bank, entry))
 
 
 def planned_expiries_captured_by(entry: Entry, planned: Mapping[str, list[str]]) -> list[str]:
@@ -316,15 +316,30 @@ def planned_expiries_captured_by(entry: Entry, planned: Mapping[str, list[str]])
     """
     if reservation := _charged_reservation(entry):
         return planned.get(reservation, [])
-    return [hold for hold in _captured_by_legs(entry) if hold in planned.get(hold.partition("#")[0], ())]
+    return planned_among(_captured_by_legs(entry), planned)
+
+
+def planned_among(hold_ids: Sequence[str], planned: Mapping[str, list[str]]) -> list[str]:
+    """Return those of these holds that a dry run plans to release. See `planned_expiries_captured_by`."""
+    return [hold for hold in hold_ids if hold in planned.get(hold.partition("#")[0], ())]
+
+
+def holds_changed_beside_a_payment(entry: Entry) -> list[str]:
+    """Return the holds that an entry releases or extends, if another of its legs moves money.
+
+    If one of these holds has expired, the bank refuses the whole entry, and so also a leg such as a cancellation fee.
+    """
+    hold_ids = [hold for _, hold, leg in _legs_of_holds(entry) if leg.kind in (LegKind.RELEASE, LegKind.EXTEND)]
+    return hold_ids if hold_ids and any(leg.kind in PAYMENT_KINDS for leg in requests.decode(entry).legs) else []
 
 
 async def expired_holds_named_by(bank: Bank, entry: Entry) -> list[Hold]:
     """Return the expired holds that any leg of an entry places, extends, captures or releases."""
-    return await _expired_among(bank, [hold for _, hold, _ in _legs_of_holds(entry)])
+    return await expired_among(bank, [hold for _, hold, _ in _legs_of_holds(entry)])
 
 
-async def _expired_among(bank: Bank, hold_ids: Sequence[str]) -> list[Hold]:
+async def expired_among(bank: Bank, hold_ids: Sequence[str]) -> list[Hold]:
+    """Return those of these holds that the bank has, and that have expired."""
     holds = [await bank.get_hold(hold_id) for hold_id in dict.fromkeys(hold_ids)]
     return [hold for hold in holds if hold is not None and (hold.state in _EXPIRED or has_expired(hold))]
 

@@ -14,14 +14,24 @@ these entries may have lost theirs. If they were left to the background worker, 
 
 from typing import Any
 
+import attrs
+
+from bankd.client import Hold
 from bankd.errors import BankError, HoldNotOpen
 from bankd.sql.core import marks, requests, unhandled, worker
 from bankd.sql.core.entries import Entry, State
 from bankd.sql.core.marks import Mark
 from bankd.sql.core.repair.advice import describe_expired
-from bankd.sql.core.repair.expiries import Expiries, expired_holds_captured_by, planned_expiries_captured_by
+from bankd.sql.core.repair.expiries import (
+    Expiries,
+    expired_among,
+    expired_holds_captured_by,
+    holds_changed_beside_a_payment,
+    planned_among,
+    planned_expiries_captured_by,
+)
 from bankd.sql.core.repair.run import Question, Run
-from bankd.sql.core.results import LEFT_CAPTURE_ADVICE, Pending
+from bankd.sql.core.results import LEFT_CAPTURE_ADVICE, LEFT_LEGS_ADVICE, Pending
 from bankd.sql.core.sender import Sender
 
 
@@ -63,23 +73,24 @@ async def finish(run: Run, sender: Sender[Any], approved: set[str], expiries: Ex
     planned = _planned_expiries(run)
     for entry in pending:
         tx_id, mark = entry.tx_id, marked.get(entry.tx_id)
-        expired = await _describe_expired_holds(sender, expiries, entry, planned)
+        left_out = await _left_out(sender, expiries, entry, planned)
         if tx_id in orphans:
             cause = f"it names {orphans[tx_id]}, which you have dismissed"
             questions.append(Question(tx_id, cause, f"call dismiss({tx_id!r}), and make it yourself with your new id"))
         elif mark is None or (run.is_dry and mark == Mark.DECIDED):
             default_detail = "it is pending, and the background process will send it"
-            run.note("leave", tx_id, _advice_for_capture(expired, is_sent=False) if expired else default_detail)
+            run.note("leave", tx_id, left_out.describe(is_sent=False) if left_out else default_detail)
         elif run.is_dry and (mark == Mark.APPROVED or tx_id in approved):
-            run.note("send", tx_id, _advice_for_capture(expired, is_sent=True) if expired else "")
+            run.note("send", tx_id, left_out.describe(is_sent=True) if left_out else "")
         elif mark == Mark.APPROVED:
             cause = f"it is still pending: {failures.get(tx_id, 'the handlers keep adding entries')}"
             questions.append(Question(tx_id, cause, "fix the cause, and call repair again"))
         else:
             needing_approval.append(tx_id)
             answer = f"if it was paid in another way, call dismiss({tx_id!r}); to pay it, call repair(send_new=True)"
-            warning = f"; it will be refused, because {expired}, and that run says how to charge it" if expired else ""
-            questions.append(Question(tx_id, "a handler has added it, and the bank lacks it", answer + warning))
+            if left_out:
+                answer += f"; it will be refused, because {left_out.cause}, and that run says how to charge it"
+            questions.append(Question(tx_id, "a handler has added it, and the bank lacks it", answer))
     for question in questions:
         run.ask(question)
     return needing_approval
@@ -98,28 +109,48 @@ def _planned_expiries(run: Run) -> dict[str, list[str]]:
     return planned
 
 
-async def _describe_expired_holds(
+@attrs.frozen
+class _LeftOut:
+    """Describes a pending entry that moves money, and that the bank refuses because a hold has expired."""
+
+    kind: str  # what the entry does to the hold
+    cause: str  # names the expired holds
+    advice: str
+
+    def describe(self, *, is_sent: bool) -> str:
+        """Return the `detail` of the entry's step. `is_sent` means that the repair sends it, and not the worker."""
+        first = "finish the repair" if is_sent else "start your processes, and wait for its refusal"
+        return f"this pending {self.kind} is left out, because {self.cause}; {first}; then, {self.advice}"
+
+
+async def _left_out(
     sender: Sender[Any], expiries: Expiries, entry: Entry, planned: dict[str, list[str]]
-) -> str:
-    """Name the expired holds for which the bank refuses an entry's capture, or return ""."""
-    if holds := await expired_holds_captured_by(sender.bank, entry):
+) -> _LeftOut | None:
+    """Describe an entry whose money stays unpaid because a hold has expired, or return None."""
+    captured = await expired_holds_captured_by(sender.bank, entry)
+    if cause := await _name_expired(expiries, captured, planned_expiries_captured_by(entry, planned)):
+        return _LeftOut("capture", cause, LEFT_CAPTURE_ADVICE)
+    # A release needs other advice, because a new capture would charge for an order that was cancelled.
+    hold_ids = holds_changed_beside_a_payment(entry)
+    changed = await expired_among(sender.bank, hold_ids)
+    if cause := await _name_expired(expiries, changed, planned_among(hold_ids, planned)):
+        return _LeftOut("release or extension", cause, LEFT_LEGS_ADVICE)
+    return None
+
+
+async def _name_expired(expiries: Expiries, holds: list[Hold], planned_ids: list[str]) -> str:
+    """Name the expired holds, or else the first that a dry run plans to release. Return "" if there is none."""
+    if holds:
         return await describe_expired(expiries, holds)
-    hold_ids = planned_expiries_captured_by(entry, planned)
-    return f"the hold {hold_ids[0]} has expired" if hold_ids else ""
-
-
-def _advice_for_capture(expired: str, *, is_sent: bool) -> str:
-    """Advise on a capture of an expired hold. `is_sent` means that the repair sends it, and not the worker."""
-    first = "finish the repair" if is_sent else "start your processes, and wait for its refusal"
-    return f"this pending capture is left out, because {expired}; {first}; then, {LEFT_CAPTURE_ADVICE}"
+    return f"the hold {planned_ids[0]} has expired" if planned_ids else ""
 
 
 async def _describe_refusal(sender: Sender[Any], expiries: Expiries, tx_id: str, error: BankError) -> str:
     """Say how an approved entry has failed. If its hold has expired, the money may still be owed."""
     ending = f"it has ended with {error.reason}"
     entry = await sender.entries.find(tx_id) if isinstance(error, HoldNotOpen) else None
-    expired = "" if entry is None else await _describe_expired_holds(sender, expiries, entry, planned={})
-    return f"{ending}; {_advice_for_capture(expired, is_sent=True)}" if expired else ending
+    left_out = None if entry is None else await _left_out(sender, expiries, entry, planned={})
+    return f"{ending}; {left_out.describe(is_sent=True)}" if left_out else ending
 
 
 async def _questions_about_ended_entries(run: Run, sender: Sender[Any]) -> list[Question]:
