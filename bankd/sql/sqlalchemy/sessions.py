@@ -31,6 +31,7 @@ from bankd.sql.core.database import (
     call_blocking,
     check_dialect,
     in_dialect,
+    is_read_only_error,
 )
 from bankd.sql.core.rights import advising_grant
 from bankd.sql.core.routing import Routing, checked_replicas
@@ -101,7 +102,12 @@ class BlockingDatabase(_Sessions[Session]):
         session = self._factory()
         self._patch_binds(session)
         with self._entered(session), session, session.begin():
-            yield session
+            try:
+                yield session
+            except Exception as error:
+                if is_read_only_error(error):
+                    session.invalidate()
+                raise
 
     async def execute(self, session: Session, statement: Statement, /, **parameters: object) -> Rows:
         session = self.session_behind(session)
@@ -134,7 +140,12 @@ class AsyncDatabase(_Sessions[AsyncSession]):
         self._patch_binds(session.sync_session)
         with self._entered(session):
             async with session, session.begin():
-                yield session
+                try:
+                    yield session
+                except Exception as error:
+                    if is_read_only_error(error):
+                        await session.invalidate()
+                    raise
 
     async def execute(self, session: AsyncSession, statement: Statement, /, **parameters: object) -> Rows:
         session = self.session_behind(session)
