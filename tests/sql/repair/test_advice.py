@@ -5,8 +5,8 @@ import pytest
 from bankd import legs
 from bankd.sql import calls
 from bankd.sql.core.bank import Bank
-from tests.sql.apps import move, once, pay_unrecorded
-from tests.sql.repair.support import DAY, EXPIRED, HOLD, PAIR
+from tests.sql.apps import balances_of, move, once, pay_unrecorded
+from tests.sql.repair.support import DAY, EXPIRED, HOLD, PAIR, follow
 from tests.sql.steps import overtaken
 
 pytestmark = once
@@ -63,3 +63,28 @@ def test_at_most_ten_expired_holds_are_named(app, ledger):
     ledger.clock.advance(2 * DAY)
     details = [step.detail for step in app.outbox.repair().steps]
     assert [(text.count("has expired"), "so have others" in text) for text in details] == [(10, False), (10, True)]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("cause", ["handler fails", "overtaken", "handler has not run"])
+@pytest.mark.parametrize("fee", [0, 2])
+def test_only_a_payment_that_has_charged_gets_the_advice_to_refund_it(app, ledger, cause, fee):
+    app.on("done", "refund", lambda session, tx, data: 1 / 0)
+    app.outbox.on_lost("refund")(lambda tx: None)
+    ledger.transfer("ann", "bob", 10, tx_id="order")
+    refund = [*move("bob", "ann", 10, reverses="order"), *(move("ann", "cy", fee) if fee else [])]
+    ledger.submit(refund, tx_id="back", labels={"bankd.outbox": "shop", "bankd.then": "refund"})
+    if cause == "overtaken":
+        app.pay("later", 1)
+    elif cause == "handler has not run":
+        app.pay("back", refund, then=None)
+    [question] = app.outbox.repair().questions
+    assert ("refund it" in question.detail) == bool(fee)
+    if cause != "handler has not run":
+        follow(app, "adopt('back')")
+    if fee:
+        ledger.reverse("back#2")
+    else:
+        assert "call dismiss('back')" in question.detail
+        app.outbox.dismiss("back")
+    assert (app.outbox.repair().ok, balances_of(ledger)["cy"]) == (True, 0)

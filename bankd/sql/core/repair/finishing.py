@@ -21,7 +21,7 @@ from bankd.errors import BankError, HoldNotOpen
 from bankd.sql.core import marks, requests, unhandled, worker
 from bankd.sql.core.entries import Entry, State
 from bankd.sql.core.marks import Mark
-from bankd.sql.core.repair.advice import describe_expired
+from bankd.sql.core.repair.advice import describe_expired, is_pure_refund
 from bankd.sql.core.repair.expiries import (
     Expiries,
     expired_among,
@@ -161,7 +161,10 @@ async def _questions_about_ended_entries(run: Run, sender: Sender[Any]) -> list[
         questions.append(Question(tx_id, "the bank has another transaction with this id", answer))
     without_handler = await unhandled.unhandled_ids(sender, is_dry=run.is_dry)
     for tx_id in without_handler:
-        otherwise = "refund it and release its holds, or call adopt with then and data"
+        otherwise = "call adopt with then and data"
+        payment = await sender.bank.get_transaction(tx_id)
+        if payment is None or not is_pure_refund(payment):
+            otherwise = f"refund it and release its holds, or {otherwise}"
         answer = f"if it is delivered, call dismiss({tx_id!r}); if not, {otherwise}"
         questions.append(Question(tx_id, "it is paid, and the handler that it names has not run", answer))
     await run.mark(sender, without_handler, Mark.DECIDED)  # `adopt` may run that handler, which may add entries.

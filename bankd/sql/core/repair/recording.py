@@ -39,6 +39,7 @@ from bankd.sql.core.background import log
 from bankd.sql.core.database import S
 from bankd.sql.core.entries import Entry, State
 from bankd.sql.core.marks import Mark
+from bankd.sql.core.repair.advice import is_pure_refund
 from bankd.sql.core.repair.bank_order import BankOrder
 from bankd.sql.core.repair.expiries import as_resent
 from bankd.sql.core.repair.run import Question, Run
@@ -274,7 +275,7 @@ class Recorder(Generic[S]):
             return
         if later := await self._entries.first_handled_after(payment.index, names_without_on_done):
             deliver = _adopt_call(payment.tx_id, handler, data)
-            refund = _give_up_advice(payment.tx_id, entry)
+            refund = _give_up_advice(payment.tx_id, entry, payment)
             answer = f"to deliver it, call {deliver}; if that would undo a later order, {refund}"
             raise _Overtaken(payment.tx_id, f"the later payment {later.tx_id} is delivered already", answer)
 
@@ -348,7 +349,7 @@ def _adopt_call(tx_id: str, handler: str, data: str) -> str:
     return f"adopt({tx_id!r}, then={handler!r}, data={data})" if handler else f"adopt({tx_id!r})"
 
 
-def _give_up_advice(tx_id: str, entry: Entry | None) -> str:
+def _give_up_advice(tx_id: str, entry: Entry | None, payment: Transaction) -> str:
     """Advise how to give up an order without running its handler.
 
     A pending entry needs `dismiss`, because `adopt` would run its handler. The refund must have no handler either. A
@@ -356,6 +357,9 @@ def _give_up_advice(tx_id: str, entry: Entry | None) -> str:
     """
     is_pending = entry is not None and entry.state == State.PENDING
     call = f"{'dismiss' if is_pending else 'adopt'}({tx_id!r})"
+    if is_pure_refund(payment):
+        # A refund cannot be refunded. So after `adopt`, only `dismiss` says that its handler is no longer owed.
+        return f"call {call}, which runs no handler" + ("" if is_pending else f", and then call dismiss({tx_id!r})")
     return f"call {call}, which runs no handler, and refund it and release its holds without a handler or a key"
 
 
@@ -368,5 +372,6 @@ def _handler_failed(tx_id: str, entry: Entry | None, decided: Transaction, error
     cause = f"its handler {error.metadata['handler']!r} has failed with {error.__cause__!r}"
     answer = "fix it, and call repair again"
     if decided.ok:
-        answer += f"; if you will not deliver the order, {_give_up_advice(tx_id, entry)}"
+        condition = "this refund needs no handler" if is_pure_refund(decided) else "you will not deliver the order"
+        answer += f"; if {condition}, {_give_up_advice(tx_id, entry, decided)}"
     return Question(tx_id, cause, answer)
