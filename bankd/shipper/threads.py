@@ -123,12 +123,16 @@ class RunningShipper:
         folder unchecked, even if the folder is outdated.
         """
         waited_s, polled_at_s = 0.0, real_monotonic()
+        extended_s = 0.0
         while not self.wait_until(is_reached, min(timeout_s, POLL_S)):
             now_s = real_monotonic()
             waited_s += min(now_s - polled_at_s, FROZEN_S)
             polled_at_s = now_s
+            # Keep the longest extension. A few fast steps that only ask the bank push the slow ones out of `_steps_s`,
+            # and the wait could then end just before the check of the archive refuses an outdated folder.
             round_trip_s = max(self._steps_s.copy())
-            needed_s = 0 if self.health.failure else min(ROUND_TRIPS * round_trip_s, SLOW_STORE_S_MAX)
+            extended_s = max(extended_s, ROUND_TRIPS * round_trip_s)
+            needed_s = 0 if self.health.failure else min(extended_s, SLOW_STORE_S_MAX)
             if waited_s >= max(timeout_s, needed_s):
                 return False
         return True

@@ -177,3 +177,41 @@ def test_a_frozen_process_does_not_take_its_pause_for_an_outage_of_the_store(mon
     monkeypatch.setattr(threads, "real_monotonic", lambda: clock.now_s)
     shipper = RunningShipper(None, World().store, new_notes(), 1, warn=print, inform=print)
     assert shipper.wait_for_store(lambda: clock.now_s > HOUR_S + 1, FINISH_S)
+
+
+@pytest.fixture
+def clock(monkeypatch):
+    """Only the waits of the test's thread advance this clock. `events` maps a time to a function to call then."""
+
+    def sleep(seconds):
+        clock.now_s += seconds
+        for due_s in [due_s for due_s in clock.events if due_s <= clock.now_s]:
+            clock.events.pop(due_s)()
+
+    clock = SimpleNamespace(now_s=0, events={}, sleep=sleep, time_ns=lambda: 0)
+    monkeypatch.setattr(threads, "time", clock)
+    monkeypatch.setattr(threads, "real_monotonic", lambda: clock.now_s)
+    return clock
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("failure", "waits_s"),
+    [
+        pytest.param(None, ROUND_TRIPS * 0.5, id="a slow store"),
+        pytest.param(ArchiveUnreachable("it is down"), FINISH_S, id="a slow store that then fails"),
+    ],
+)
+def test_fast_steps_do_not_shorten_a_wait_that_a_slow_step_has_extended(failure, waits_s, clock):
+    def take_steps(count, step_s):
+        with shipper._lock:
+            for _ in range(count):
+                shipper._take_timed_step(lambda: clock.sleep(step_s))
+
+    shipper = RunningShipper(None, World().store, new_notes(), 1, warn=print, inform=print)
+    take_steps(1, 0.5)
+    began_s = clock.now_s
+    clock.events[2] = lambda: take_steps(threads.STEPS_TIMED, 0)
+    clock.events[3] = lambda: shipper.health.note_round("ship", failure)
+    assert not shipper.wait_for_store(lambda: False, FINISH_S)
+    assert clock.now_s - began_s == pytest.approx(waits_s, abs=2 * threads.POLL_S)
