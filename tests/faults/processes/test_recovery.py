@@ -20,7 +20,7 @@ from tests.faults.processes.harness.pages import fits, outputs, section_of
 from tests.faults.processes.harness.pages import typed as commands_of
 from tests.recovery.configs import config_file
 from tests.recovery.directories import compacted
-from tests.waiting import GIVE_UP_S
+from tests.waiting import GIVE_UP_S, wait_until
 
 pytestmark = pytest.mark.processes
 
@@ -69,6 +69,11 @@ def lose(cluster, *nodes):
         shutil.rmtree(cluster.directory / node)
 
 
+def states_of_n3(client, cluster):
+    meshes = [client.cluster.members(cluster.nodes[node].address) for node in (N1, N2)]
+    return {member.state for mesh in meshes for member in mesh.members if member.node_id == N3}
+
+
 def without_figures(text):
     return re.sub(r"\b[0-9a-f]{16,}\b|\d+(\.\d+)?", "0", text)
 
@@ -95,6 +100,9 @@ def test_pages_show_what_snapshots_and_a_restore_print(cluster, tmp_path, monkey
 @pytest.mark.faults
 def test_lost_disk_is_replaced_by_one_command(cluster):
     lose(cluster, N3)
+    # While gossip takes the old n3 for alive, the new one may log `name_taken`, which the page does not show.
+    with cluster.client() as client:
+        wait_until("n1 and n2 take n3 for dead", lambda: states_of_n3(client, cluster) <= {"dead", "unseen"})
     code, shown = typed(cluster.directory.parent, "n3", "recover", "data/n3.toml", "--set", "node.data_dir=data/n3")
     with cluster.client() as client:
         status = client.cluster.node_status()
