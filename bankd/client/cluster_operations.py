@@ -270,7 +270,9 @@ async def _statuses(client: Client, limit_s: float) -> Answers:
     first_status, addresses = await _member_addresses(client, limit_s)
     asked = tuple(dict.fromkeys([*addresses, *client._options.endpoints]))
     answers = await _ask_each(client, asked, max(give_up_at - client._driver.now(), LAST_CALL_S_MIN))
-    if first_status is not None and not any(isinstance(answer, NodeStatus) for _, answer in answers):
+    no_answer = (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED)  # A refusal, as of a revoked token, must stay visible.
+    all_silent = all(isinstance(answer, BankError) and answer.code in no_answer for _, answer in answers)
+    if first_status is not None and all_silent:
         # Each node is asked on a new connection, for which a far node may need more time than is left. Report the
         # status that it has already sent, or the operator would take the last survivor of a cluster for lost.
         its_addresses = {member.address for member in first_status.members if member.node_id == first_status.node_id}
