@@ -54,6 +54,10 @@ class SyncEmbeddedBank(SyncBankClient):
             raise
 
     def _close_backup_and_node(self) -> None:
+        if self._backup is not None and self._backup.is_blocked_by_caller():
+            # Nothing can be uploaded until this signal handler ends. Leave the node running, so that the interrupted
+            # `close`, or else the exit hook, can ship the last writes.
+            return
         try:
             if self._backup is not None:
                 self._backup.close()

@@ -17,6 +17,8 @@ from contextlib import contextmanager
 from math import inf
 from typing import Final
 
+import attrs
+
 from bankd.client import SyncBankClient
 from bankd.client.drivers.clocks import real_monotonic
 from bankd.shipper.core import Shipper
@@ -43,6 +45,15 @@ FROZEN_S: Final = 1.0  # If a wait for POLL_S takes longer than this, the proces
 RETRY_S_MAX: Final = 2.0  # After failures the pause doubles up to this.
 BASE_RETRY_S_MAX: Final = 20.0  # Each try of a base may make a node write and send a whole snapshot.
 NOTE_PROGRESS_S: Final = 0.5  # how often an unchanged progress report is rewritten for the other processes
+
+
+@attrs.define
+class _Wait:
+    """The progress of a wait for the store."""
+
+    polled_at_s: float
+    waited_s: float = 0.0
+    extended_s: float = 0.0  # the longest timeout that a slow store has justified so far
 
 
 class RunningShipper:
@@ -78,11 +89,13 @@ class RunningShipper:
         self._store = store
         self._notes = notes
         self._may_ship = may_ship
-        self._lock = threading.Lock()  # Ctrl-C can leave a Condition locked in `with`, but not a plain lock.
+        # Ctrl-C can leave a Condition locked in `with`, but not a lock. An RLock knows its owner, for `holds_lock`.
+        self._lock = threading.RLock()
         self._pause = threading.Condition(self._lock)
         self._tickets: set[int] = set()  # of the callers who still wait
         self._running = 0  # the number of live threads; the last one to end closes the resources
         self._hurry_until_s = -inf
+        self._last_wait: _Wait | None = None  # shared by all who wait after `finish`
         self._steps_s = deque([0.0], maxlen=STEPS_TIMED)
         self._noted_summary: object = None  # of the progress that `_report` has last saved in the notes
         self._noted_at_s = -inf
@@ -90,6 +103,10 @@ class RunningShipper:
     def start(self) -> None:
         for job in (self.core.read, self.core.ship, self.core.save_base):
             threading.Thread(target=self._repeat, args=(job,), name=f"backup-{job.__name__}", daemon=True).start()
+
+    def holds_lock(self) -> bool:
+        """Return whether this thread holds the lock that the jobs share. No job can make progress meanwhile."""
+        return self._lock._is_owned()  # type: ignore[attr-defined, no-any-return]
 
     @contextmanager
     def requesting(self) -> Iterator[int]:
@@ -107,9 +124,13 @@ class RunningShipper:
             self._tickets.discard(ticket)
 
     def finish(self) -> None:
-        """Begin to ship all that is acknowledged by now. `core.is_finished` says when that is done."""
+        """Begin to ship all that is acknowledged by now. `core.is_finished` says when that is done.
+
+        All later calls of `wait_for_store` share one deadline, so repeated signals cannot prolong a program's exit.
+        """
         with self._lock:
             self.core.finish()
+            self._last_wait = self._last_wait or _Wait(real_monotonic())
             self._hurry_until_s = real_monotonic() + HURRY_S
             self._pause.notify_all()
 
@@ -122,18 +143,17 @@ class RunningShipper:
         and the store would seem to be down. A caller that waits for the first check of the archive would then open the
         folder unchecked, even if the folder is outdated.
         """
-        waited_s, polled_at_s = 0.0, real_monotonic()
-        extended_s = 0.0
+        wait = self._last_wait or _Wait(real_monotonic())
         while not self.wait_until(is_reached, min(timeout_s, POLL_S)):
             now_s = real_monotonic()
-            waited_s += min(now_s - polled_at_s, FROZEN_S)
-            polled_at_s = now_s
+            passed_s, wait.polled_at_s = now_s - wait.polled_at_s, now_s
+            wait.waited_s += min(passed_s, FROZEN_S)
             # Keep the longest extension. A few fast steps that only ask the bank push the slow ones out of `_steps_s`,
             # and the wait could then end just before the check of the archive refuses an outdated folder.
             round_trip_s = max(self._steps_s.copy())
-            extended_s = max(extended_s, ROUND_TRIPS * round_trip_s)
-            needed_s = 0 if self.health.failure else min(extended_s, SLOW_STORE_S_MAX)
-            if waited_s >= max(timeout_s, needed_s):
+            wait.extended_s = max(wait.extended_s, ROUND_TRIPS * round_trip_s)
+            needed_s = 0 if self.health.failure else min(wait.extended_s, SLOW_STORE_S_MAX)
+            if wait.waited_s >= max(timeout_s, needed_s):
                 return False
         return True
 

@@ -3,7 +3,8 @@
 import gc
 import shutil
 import threading
-from contextlib import ExitStack, contextmanager
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager, nullcontext
 
 import anyio
 import pytest
@@ -352,3 +353,116 @@ def test_interrupted_closing_warns_of_unshipped_writes(interruptions, cause, fol
     (warning,) = [message for message in caplog.messages if "lacks the newest writes" in message]
     assert cause in warning
     assert_is_closed(folder)
+
+
+# A second closer
+
+
+@contextmanager
+def held_last_upload(monkeypatch):
+    """Uploads hang until a second call waits for the store. Yield an event that is set once the first call waits."""
+    create, wait_for_store = FolderStore.create, RunningShipper.wait_for_store
+    has_first, has_second = threading.Event(), threading.Event()
+
+    def wait(*arguments):
+        (has_second if has_first.is_set() else has_first).set()
+        return wait_for_store(*arguments)
+
+    monkeypatch.setattr(RunningShipper, "wait_for_store", wait)
+    monkeypatch.setattr(FolderStore, "create", lambda *arguments: has_second.wait() and create(*arguments))
+    try:
+        yield has_first
+    finally:
+        has_second.set()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_exit_hook", [False, True])
+def test_second_closer_waits_for_the_last_upload(is_exit_hook, folder, archive, monkeypatch, caplog):
+    monkeypatch.setattr(backup, "_open_backups", set())
+    with opened(folder, archive) as bank, ThreadPoolExecutor(1) as thread:
+        bank.backup.wait()
+        with held_last_upload(monkeypatch) as is_closing:
+            index = pay(bank)
+            first = thread.submit(bank.close)
+            assert is_closing.wait(GIVE_UP_S)
+            (backup._close_all if is_exit_hook else bank.close)()
+            assert ends(archive) == [index]
+        first.result()
+    assert caplog.messages == []
+    assert_is_closed(folder)
+
+
+@pytest.mark.slow
+def test_child_that_is_forked_during_closing_does_not_wait_for_its_parent(folder, archive, monkeypatch, caplog):
+    with opened(folder, archive) as bank, ThreadPoolExecutor(1) as thread:
+        bank.backup.wait()
+        with held_last_upload(monkeypatch) as is_closing:
+            index, of_parent = pay(bank), bank._backup._shipping
+            first = thread.submit(bank.close)
+            assert is_closing.wait(GIVE_UP_S)
+            of_parent.process = 0  # A child has another pid.
+            bank._backup.close()
+            assert not of_parent.shipper.is_stopped
+            assert ends(archive) < [index]
+        first.result()
+    assert (ends(archive), caplog.messages) == ([index], [])
+
+
+def close_in_next_wait(monkeypatch, bank, *, holds_lock=False, then=lambda: None):
+    """Close the bank inside its next wait for the store, as a signal handler would. That may be under the lock."""
+    wait_for_store = RunningShipper.wait_for_store
+
+    def interrupted(shipper, *arguments):
+        monkeypatch.setattr(RunningShipper, "wait_for_store", wait_for_store)
+        with shipper._lock if holds_lock else nullcontext():
+            bank.close()
+            then()
+        return wait_for_store(shipper, *arguments)
+
+    monkeypatch.setattr(RunningShipper, "wait_for_store", interrupted)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("holds_lock", [False, True])
+def test_handler_that_closes_during_closing_loses_no_write(holds_lock, folder, archive, monkeypatch, caplog):
+    def exit_from_handler():
+        assert holds_lock or ends(archive) == [index]
+        raise SystemExit
+
+    with opened(folder, archive) as bank:
+        bank.backup.wait()
+        index = pay(bank)
+        close_in_next_wait(monkeypatch, bank, holds_lock=holds_lock, then=exit_from_handler)
+        with pytest.raises(SystemExit):
+            bank.close()
+        assert (ends(archive), caplog.messages) == ([index], [])
+        assert_is_closed(folder)
+
+
+@pytest.mark.slow
+def test_two_closers_warn_once_of_a_dead_store(folder, archive, monkeypatch, caplog):
+    with broken_store(None), opened(folder, archive) as bank:
+        pay(bank)
+        close_in_next_wait(monkeypatch, bank)
+    assert caplog.text.count("lacks the newest writes") == 1
+    assert_is_closed(folder)
+
+
+@pytest.mark.slow
+def test_handler_that_pays_during_the_exit_hook_gets_its_write_shipped(folder, archive, monkeypatch, caplog):
+    wait_for_store = RunningShipper.wait_for_store
+
+    def interrupted(shipper, *arguments):
+        monkeypatch.setattr(RunningShipper, "wait_for_store", wait_for_store)
+        assert wait_for_store(shipper, *arguments)
+        index = pay(bank)
+        bank.close()
+        assert ends(archive) == [index]
+
+    monkeypatch.setattr(backup, "_open_backups", set())
+    with opened(folder, archive) as bank:
+        pay(bank)
+        monkeypatch.setattr(RunningShipper, "wait_for_store", interrupted)
+        backup._close_all()
+    assert caplog.messages == []

@@ -215,3 +215,15 @@ def test_fast_steps_do_not_shorten_a_wait_that_a_slow_step_has_extended(failure,
     clock.events[3] = lambda: shipper.health.note_round("ship", failure)
     assert not shipper.wait_for_store(lambda: False, FINISH_S)
     assert clock.now_s - began_s == pytest.approx(waits_s, abs=2 * threads.POLL_S)
+
+
+@pytest.mark.slow
+def test_a_second_closer_does_not_prolong_the_wait_for_a_dead_store(clock):
+    def close():
+        shipper.finish()
+        assert not shipper.wait_for_store(lambda: False, FINISH_S)
+
+    shipper = RunningShipper(None, World().store, new_notes(), 1, warn=print, inform=print)
+    clock.events = {2: close, 4: close}
+    close()
+    assert clock.now_s == pytest.approx(FINISH_S, abs=4 * threads.POLL_S)
