@@ -139,6 +139,9 @@ class RunningShipper:
 
         With a fixed timeout, a short-lived program with a slow store would exit before its first upload, on every run.
 
+        No write is safe until the timeline has its first base, whose upload may take long. So until then, the timeout
+        keeps starting over. That upload gives no sign of progress, so a store that hangs during it gets as much time.
+
         A suspension of the process counts as at most FROZEN_S. Otherwise a long suspension would use up the timeout,
         and the store would seem to be down. A caller that waits for the first check of the archive would then open the
         folder unchecked, even if the folder is outdated.
@@ -152,6 +155,8 @@ class RunningShipper:
             # and the wait could then end just before the check of the archive refuses an outdated folder.
             round_trip_s = max(self._steps_s.copy())
             wait.extended_s = max(wait.extended_s, ROUND_TRIPS * round_trip_s)
+            if (shipment := self.core.shipment) is not None and not shipment.base:
+                wait.extended_s = max(wait.extended_s, wait.waited_s + timeout_s)
             needed_s = 0 if self.health.failure else min(wait.extended_s, SLOW_STORE_S_MAX)
             if wait.waited_s >= max(timeout_s, needed_s):
                 return False

@@ -12,6 +12,7 @@ from bankd.shipper.notes import Notes, Progress
 from bankd.shipper.threads import FINISH_S, ROUND_TRIPS, SLOW_STORE_S_MAX, RunningShipper
 from bankd.storage.archive import objects
 from bankd.storage.archive.objects import Point
+from bankd.storage.replica.jobs import run_steps
 from tests.shipper.harness import HOUR_S, wait_no_shipper
 from tests.shipper.world import World, new_notes
 from tests.waiting import GIVE_UP_S, wait_until
@@ -215,6 +216,28 @@ def test_fast_steps_do_not_shorten_a_wait_that_a_slow_step_has_extended(failure,
     clock.events[3] = lambda: shipper.health.note_round("ship", failure)
     assert not shipper.wait_for_store(lambda: False, FINISH_S)
     assert clock.now_s - began_s == pytest.approx(waits_s, abs=2 * threads.POLL_S)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("upload_s", "failure", "waits_s"),
+    [
+        pytest.param(10, None, 10 + FINISH_S, id="a slow upload, and time to confirm it"),
+        pytest.param(HOUR_S, None, SLOW_STORE_S_MAX, id="an endless upload"),
+        pytest.param(0, None, FINISH_S, id="an upload that has ended"),
+        pytest.param(HOUR_S, ArchiveUnreachable("it is down"), FINISH_S, id="a store that fails"),
+    ],
+)
+def test_the_first_base_extends_the_wait_unless_the_store_fails(upload_s, failure, waits_s, clock, monkeypatch):
+    monkeypatch.setattr(threads, "Nodes", lambda bank: bank)
+    world = World()
+    shipper = RunningShipper(world.bank, world.store, new_notes(), 1, warn=print, inform=print)
+    run_steps(shipper.core.ship())
+    shipment = shipper.core.shipment
+    clock.events[upload_s] = lambda: shipment.adopt_base([shipment.buffer.stored.index])
+    shipper.health.note_round("save_base", failure)
+    assert not shipper.wait_for_store(lambda: False, FINISH_S)
+    assert clock.now_s == pytest.approx(waits_s, abs=3 * threads.POLL_S)
 
 
 @pytest.mark.slow
