@@ -13,11 +13,13 @@ from bankd.embedded import backup
 from bankd.errors import ArchiveUnreachable, ArchiveUnusable
 from bankd.shipper import threads
 from bankd.storage.archive import objects
+from bankd.storage.archive.catalog import USUAL_HEADER_BYTES, Catalog
 from bankd.storage.archive.folder_store import FolderStore
 from bankd.storage.replica.jobs import run_steps
+from bankd.storage.snapshots.format import DIGEST_BYTES, SnapshotHeader, encode_header
 from tests.requirements import needs_root
 from tests.shipper.harness import ends, opened, pay, run
-from tests.shipper.world import World, new_notes
+from tests.shipper.world import MemoryStore, World, new_notes
 from tests.waiting import GIVE_UP_S, wait_until
 
 NOBODY = 65534
@@ -38,6 +40,17 @@ def test_an_opening_lists_no_log_of_a_folder_and_the_audit_lists_it_once(monkeyp
     assert "timelines/000001/log" not in listed
     world.run(2)
     assert (listed.count("timelines/000001/log"), shipper.restorable.index) == (1, world.bank.index)
+
+
+@pytest.mark.parametrize("members_bytes", [100, 3 * USUAL_HEADER_BYTES])
+def test_the_header_of_a_base_is_read_without_the_rest(members_bytes, monkeypatch):
+    header = SnapshotHeader(7, 2, 1, 0, 0, bytes(DIGEST_BYTES), bytes(members_bytes))
+    store, asked = MemoryStore(), []
+    store.create(objects.base_name(1, 2), encode_header(header) + bytes(1 << 20))
+    get = store.get
+    monkeypatch.setattr(store, "get", lambda name, bytes_max: asked.append(bytes_max) or get(name, bytes_max))
+    assert run_steps(Catalog(store).base_header(1, 2)) == header
+    assert sum(asked) <= USUAL_HEADER_BYTES + len(encode_header(header))
 
 
 @pytest.mark.tools

@@ -43,7 +43,13 @@ from bankd.storage.archive.together import together
 from bankd.storage.files.damage import SnapshotDamaged
 from bankd.storage.history.format import content_hash
 from bankd.storage.replica.jobs import Work, io_step
-from bankd.storage.snapshots.format import FOOTER_BYTES, HEADER_BYTES_MAX, SnapshotHeader, decode_header, sealed_bytes
+from bankd.storage.snapshots.format import (
+    FOOTER_BYTES,
+    SnapshotHeader,
+    decode_header,
+    sealed_bytes,
+    stated_header_bytes,
+)
 
 T = TypeVar("T")
 
@@ -52,6 +58,9 @@ FOLLOWED_OBJECTS_MAX: Final = 1000
 # A quick survey reads this many of the newest timelines, and those that the marks name. It misses an upload to an older
 # timeline if that upload was delayed until this many newer timelines had begun. A full survey finds such an upload.
 RECENT_TIMELINES: Final = 4
+USUAL_HEADER_BYTES: Final = (
+    1 << 14
+)  # of a base. A longer header, with hundreds of history files, takes a second request.
 
 _OUR_NAMES: Final = (objects.BANK, objects.PROBE, objects.FORKS, objects.CHOICE, objects.FILES, objects.TIMELINES)
 # Names with these prefixes do not count when `Catalog.bank` checks that a location is empty.
@@ -123,8 +132,11 @@ class Catalog:
     def base_header(self, timeline: int, index: int) -> Work[SnapshotHeader]:
         """Read the header of a base. Raises ArchiveDamaged or SnapshotTooNew."""
         name = objects.base_name(timeline, index)
+        data = yield from self.get(name, USUAL_HEADER_BYTES)
+        if (size_bytes := stated_header_bytes(data)) > len(data):
+            data = yield from self.get(name, size_bytes)
         try:
-            header, _ = decode_header((yield from self.get(name, HEADER_BYTES_MAX)), Path(name), None)
+            header, _ = decode_header(data, Path(name), None)
         except SnapshotDamaged as damage:
             raise objects.damaged(name, damage.expected) from damage
         if header.index != index:

@@ -194,6 +194,14 @@ def own_bytes(data: bytes, stream_bytes: int) -> int | None:
     return size if size >= len(encoded) + FOOTER_BYTES else None
 
 
+def stated_header_bytes(data: bytes) -> int:
+    """Return how long the header at the beginning of `data` claims to be, up to the limit. This checks nothing."""
+    if len(data) < _HEADER_BEGIN.size:
+        return 0
+    _, _, size = _HEADER_BEGIN.unpack_from(data)
+    return min(int(size), HEADER_BYTES_MAX)
+
+
 def decode_header(data: bytes, path: Path, cluster_id: ClusterId | None) -> tuple[SnapshotHeader, bytes]:
     """Decode the header at the beginning of `data`, which was read from `path`. Return it together with its raw bytes.
 
