@@ -23,7 +23,7 @@ class Error(NamedTuple):
 class Proxy(ThreadingHTTPServer):
     """The faults are an `Error`, "fails", "answer lost", "cut", "hangs", and "cold" for a listing.
 
-    A request that hangs arrives once it is `released`.
+    A request that hangs arrives once it is `released`. A function is called before its request is forwarded.
     """
 
     def __init__(self, target, tls):
@@ -39,6 +39,7 @@ class Proxy(ThreadingHTTPServer):
         self.next_requests = deque()  # the faults of the next requests
         self.next_puts = deque()  # the faults of the next puts of log objects
         self.released = threading.Event()
+        self.body_bytes_max = None  # Each answer is cut after so many bytes.
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -70,6 +71,9 @@ class Handler(BaseHTTPRequestHandler):
                 self._answer(*self._forward(body))
             case None:
                 self._answer(*self._forward(body))
+            case before:
+                before()
+                self._answer(*self._forward(body))
 
     do_PUT = do_GET
 
@@ -84,7 +88,7 @@ class Handler(BaseHTTPRequestHandler):
         for name, value in (dict(headers) | {"Content-Length": len(body), "Connection": "close"}).items():
             self.send_header(name, value)
         self.end_headers()
-        self.wfile.write(body[:until])
+        self.wfile.write(body[:until][: self.server.body_bytes_max])
 
     def handle(self):
         with suppress(ConnectionError):  # The shipper was killed, or has given up.

@@ -2,8 +2,10 @@
 
 import json
 import re
+import time
 from contextlib import closing
 from itertools import count
+from random import Random
 
 import pytest
 
@@ -69,6 +71,52 @@ def test_a_conflict_a_renewed_key_and_cut_answers_pass(store, proxy):
 def test_a_cut_response_for_a_missing_object_passes(store, proxy):
     proxy.next_requests += ["cut"]
     assert (store.get("a", 1), list(proxy.next_requests)) == (None, [])
+
+
+LARGE = Random(1).randbytes(s3_store.LARGE_PUT_BYTES)
+
+
+def test_a_download_resumes_on_a_link_that_cuts_every_connection(store, proxy):
+    store.create("a", LARGE)
+    proxy.body_bytes_max = 100_000
+    assert store.get("a") == store.get("a", 2 * len(LARGE)) == LARGE
+    assert store.get("a", 500_000) == LARGE[:500_000]
+    proxy.body_bytes_max = 1000
+    with pytest.raises(ArchiveUnreachable):
+        store.get("a")
+
+
+@pytest.mark.parametrize("meanwhile", ["replaced", "deleted", "range ignored"])
+def test_a_cut_download_never_joins_parts_that_do_not_fit(store, proxy, minio, meanwhile):
+    def before_resuming():
+        key = {"Bucket": BUCKET, "Key": store._prefix + "a"}
+        with closing(client_of(minio)) as admin:
+            if meanwhile == "replaced":
+                admin.put_object(Body=LARGE[::-1], **key)
+            elif meanwhile == "deleted":
+                admin.delete_object(**key)
+
+    store.create("a", LARGE)
+    if meanwhile == "range ignored":
+        events = store._client.meta.events
+        events.register("provide-client-params.s3.GetObject", lambda params, **_: params.update(Range="bytes=0-"))
+    proxy.next_requests += ["cut", before_resuming]
+    assert store.get("a") == {"replaced": LARGE[::-1], "deleted": None, "range ignored": LARGE}[meanwhile]
+    assert not proxy.next_requests
+
+
+def test_the_end_of_an_object_is_not_resumed_as_if_it_were_its_beginning(store, proxy):
+    store.create("a", LARGE)
+    proxy.next_requests += ["cut"]
+    assert store.get_end("a", 500_000) == LARGE[-500_000:]
+
+
+def test_only_a_large_put_gets_more_time_behind_a_slow_proxy(store, proxy, monkeypatch):
+    monkeypatch.setattr(s3_store, "SILENCE_S", 0.2)
+    proxy.fault = lambda: time.sleep(0.5)
+    store.replace("a", LARGE)
+    with pytest.raises(ArchiveUnreachable, match="ReadTimeoutError"):
+        store.replace("b", LARGE[1:])
 
 
 def test_a_key_that_stays_refused_gets_a_new_client_only_after_a_pause(store, proxy):

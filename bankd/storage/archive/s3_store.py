@@ -24,6 +24,7 @@ from botocore.loaders import create_loader
 from botocore.session import get_session
 
 from bankd.errors import ArchiveUnreachable
+from bankd.storage.archive.s3_download import read_body
 from bankd.storage.archive.s3_errors import KeyRefused, code_of, translate
 from bankd.storage.archive.store import ObjectCold, Patience, cold
 
@@ -31,6 +32,10 @@ T = TypeVar("T")
 
 CONNECT_S: Final = 3.0
 SILENCE_S: Final = 10.0  # the read timeout
+# A large put that gets no response is repeated with more time: enough for a link of this speed, up to the maximum.
+LARGE_PUT_BYTES: Final = 1 << 20
+SLOW_BYTES_PER_S: Final = 100_000
+LARGE_PUT_SILENCE_S_MAX: Final = 120.0
 TRIES: Final = 3  # attempts for each request; a `Patience` allows more
 PAUSE_S_MIN: Final = 0.5  # The pause between two tries grows by this, up to the maximum.
 PAUSE_S_MAX: Final = 4.0
@@ -109,7 +114,7 @@ class S3Store:
         # Some stores lack the trailing checksums that boto3 would send, and a bucket with Object Lock needs a checksum.
         checksum = b64encode(md5(data, usedforsecurity=False).digest()).decode()
         try:
-            client.put_object(Bucket=self._bucket, Key=self._prefix + name, Body=data, ContentMD5=checksum, **condition)
+            _put_object(client, data, Bucket=self._bucket, Key=self._prefix + name, ContentMD5=checksum, **condition)
         except exceptions.ClientError as error:
             if condition and code_of(error) == "PreconditionFailed":
                 return False
@@ -117,8 +122,9 @@ class S3Store:
         return True
 
     def _get(self, name: str, bytes_max: int | None, client: Any, **part: str) -> bytes | None:
+        get_object = partial(client.get_object, Bucket=self._bucket, Key=self._prefix + name)
         try:
-            response = client.get_object(Bucket=self._bucket, Key=self._prefix + name, **part)
+            response = get_object(**part)
         except exceptions.ClientError as error:
             match code_of(error):
                 case "NoSuchKey":
@@ -129,7 +135,7 @@ class S3Store:
                     raise cold(name) from None
             raise
         if bytes_max is None or response.get("ContentLength", inf) <= bytes_max:
-            return bytes(response["Body"].read())  # boto3 detects a truncated body only if all of it is read.
+            return read_body(response, get_object)
         with closing(response["Body"]) as body:  # A proxy has ignored the range, or does not tell the length.
             return bytes(body.read(bytes_max))
 
@@ -181,7 +187,7 @@ class S3Store:
     def _shared_client(self, renew: bool) -> Any:
         with self._lock:  # Threads may share a client, but not the session that makes it.
             if self._client is None or (renew and self._claim_renewal()):
-                old, self._client = self._client, _new_client()
+                old, self._client = self._client, _new_client(SILENCE_S)
                 if old is not None:
                     old.close()
             return self._client
@@ -201,6 +207,22 @@ class S3Store:
         return True
 
 
+def _put_object(client: Any, data: bytes, **arguments: str) -> None:
+    """Send a put, and repeat a large one with a longer timeout if no response comes.
+
+    A proxy or a tunnel may accept megabytes at once, and forward them slowly. The read timeout runs meanwhile. boto3
+    fixes that timeout for each client, so the repetition needs a client of its own.
+    """
+    try:
+        client.put_object(Body=data, **arguments)
+    except exceptions.ReadTimeoutError:
+        if len(data) < LARGE_PUT_BYTES:
+            raise
+        silence_s = min(SILENCE_S + len(data) / SLOW_BYTES_PER_S, LARGE_PUT_SILENCE_S_MAX)
+        with closing(_new_client(silence_s)) as patient_client:
+            patient_client.put_object(Body=data, **arguments)
+
+
 def _hash_aws_settings() -> int:
     """Return a number that changes when a variable or a profile of AWS does."""
     sources: list[object] = [os.environ.get(name) for name in os.environ if name.startswith("AWS_")]
@@ -210,10 +232,10 @@ def _hash_aws_settings() -> int:
     return hash(tuple(sources))
 
 
-def _new_client() -> Any:
+def _new_client(silence_s: float) -> Any:
     config = Config(
         connect_timeout=CONNECT_S,
-        read_timeout=SILENCE_S,
+        read_timeout=silence_s,
         retries={"mode": "standard", "total_max_attempts": 1},
         request_checksum_calculation="when_required",
         response_checksum_validation="when_required",  # Each object of an archive has its own checksum.
