@@ -4,6 +4,7 @@ A `Change` is either the opening of an account or a row of the history, such as 
 from which --after resumes. `export` writes the same columns, and shares CHANGES and `row_of_change`.
 """
 
+import time
 from collections.abc import Iterator
 from itertools import chain, islice
 from typing import Final
@@ -42,6 +43,8 @@ from bankd.base.text.shell import shell_word
 from bankd.client import Change, ChangesPage
 from bankd.errors import BankError, Exit
 from bankd.types import OPENING_ACCOUNT, LegKind, ReadMode
+
+RETRY_S: Final = 0.5  # the pause after a failed lookup
 
 CHANGES: Final = (
     Column("position", WORD),
@@ -85,11 +88,23 @@ def watch(
     resume_position = after or ""
     currencies = Currencies(context, read=read)
 
+    def row_despite_outage(change: Change) -> Row:
+        """A row may need a lookup of the account's currency. Retry that as `pages` retries its calls."""
+        while True:
+            try:
+                return row_of_change(change, account, currencies)
+            except BankError as error:
+                if not error.retryable:
+                    raise
+                printer.flush()
+                note_outage(context, error)
+                time.sleep(RETRY_S)
+
     def rows_of_pages(all_pages: Iterator[ChangesPage]) -> Iterator[Row]:
         nonlocal resume_position
         for page in all_pages:
             for change in page.changes:
-                row = row_of_change(change, account, currencies)
+                row = row_despite_outage(change)
                 yield {**row, "line": line_of(change, row)} if printer.format is Format.TEXT else row
                 resume_position = change.position  # This runs after the row is printed, so resuming skips no change.
             resume_position = page.position
@@ -98,7 +113,7 @@ def watch(
     try:
         all_pages = pages(context, account, after, kind, read)
         first = next(all_pages)
-        first_rows = (row_of_change(change, account, currencies) for change in first.changes)
+        first_rows = map(row_despite_outage, first.changes)
         if printer.format is Format.CSV:
             # The header is printed once, so decide now whether it has the rare columns, although more pages follow.
             wide = wide or bool(kind) or needs_wide(context, CHANGES, first_rows, more=True)
@@ -124,7 +139,7 @@ def pages(
     def warn_once(error: BankError) -> None:
         nonlocal last_warning
         if str(error) != last_warning:
-            context.printer.note(f"no node answers: {error} (trying again)")
+            note_outage(context, error)
         last_warning = str(error)
 
     bank = context.bank
@@ -138,6 +153,10 @@ def pages(
             context.printer.warn_now(str(page.rollback), {"rollback": page.rollback.to_dict()})
         yield page
     raise context.out_of_time()
+
+
+def note_outage(context: CommandContext, error: BankError) -> None:
+    context.printer.note(f"no node answers: {error} (trying again)")
 
 
 def row_of_change(change: Change, watched_account: str | None, currencies: Currencies) -> Row:

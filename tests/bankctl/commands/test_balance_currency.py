@@ -4,8 +4,8 @@ import csv
 
 import pytest
 
-from bankd.client import legs
-from bankd.errors import Exit
+from bankd.client import SyncBankClient, legs
+from bankd.errors import Code, Exit, Refusal, Unavailable
 from tests.bankctl.commands.sent_files import bank as bank
 from tests.bankctl.commands.sent_files import unnamed_bank as unnamed_bank
 
@@ -29,6 +29,18 @@ def test_balance_has_the_currency_of_the_account_and_the_amount_that_of_the_row(
     line = f"{command} {account} --kind transfer,update"
     assert ([balance in row for row in ask(line).lines], "0.05 EUR" in ask(line).out) == ([True] * 4, True)
     assert [row["balance"] for row in csv.DictReader(ask(f"{line} -o csv").lines)] == [balance.split()[0]] * 4
+
+
+def test_watch_outlasts_an_outage_during_the_lookup_of_the_currency(ask, bank, monkeypatch):
+    def get_balance(*_, **__):
+        monkeypatch.setattr(SyncBankClient, "get_balance", works)
+        raise Unavailable(Refusal(Code.UNAVAILABLE, "NO_NODE", "all are down", retryable=True))
+
+    opened, works = bank.get_account("kai").created_index, SyncBankClient.get_balance
+    monkeypatch.setattr(SyncBankClient, "get_balance", get_balance)
+    ran = ask(f"watch --after {opened} --limit 4 kai --kind transfer,update")
+    assert (ran.exit, ["5000 JPY" in row for row in ran.lines]) == (Exit.OK, [True] * 4)
+    assert "all are down (trying again)" in ran.err
 
 
 @pytest.mark.parametrize("written", [",5000,", ",50.00,"], ids=["now", "by 0.10.0"])
