@@ -40,10 +40,14 @@ class SyncEmbeddedBank(SyncBankClient):
         """Close the bank and release its folder, once no other thread is in a call.
 
         This waits for a snapshot that is being written, at most for `limits.drain_timeout`. With a backup, it first
-        waits up to 5 seconds until the last writes are in the archive, or up to 30 if the store is slow but working.
+        waits up to 5 seconds until the last writes are in the archive, or up to 30 if the store is slow but working,
+        or a new timeline's first snapshot is on its way.
 
         Closing a closed bank does nothing. A `with` block opens it again; a bank in memory is then empty. After
         Ctrl-C this still waits until the folder is free. A second Ctrl-C ends the wait, and the bank closes by itself.
+
+        In a signal handler that has interrupted `close` or `backup.wait`, this may return before the bank has closed.
+        The interrupted `close`, or else the program's exit, then ships the last writes and releases the folder.
         """
         try:
             super().close()

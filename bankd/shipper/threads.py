@@ -126,11 +126,14 @@ class RunningShipper:
     def finish(self) -> None:
         """Begin to ship all that is acknowledged by now. `core.is_finished` says when that is done.
 
-        All later calls of `wait_for_store` share one deadline, so repeated signals cannot prolong a program's exit.
+        All later calls of `wait_for_store` share one deadline. While writes are unshipped, another `finish` does not
+        move it, so repeated signals cannot prolong the wait for a dead store.
         """
         with self._lock:
-            self.core.finish()
             self._last_wait = self._last_wait or _Wait(real_monotonic())
+            if self.core.is_finished:  # The store has answered the earlier request, so the new one gets its full time.
+                self._last_wait.waited_s = 0.0
+            self.core.finish()
             self._hurry_until_s = real_monotonic() + HURRY_S
             self._pause.notify_all()
 

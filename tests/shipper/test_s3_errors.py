@@ -81,6 +81,8 @@ def test_a_download_resumes_on_a_link_that_cuts_every_connection(store, proxy):
     proxy.body_bytes_max = 100_000
     assert store.get("a") == store.get("a", 2 * len(LARGE)) == LARGE
     assert store.get("a", 500_000) == LARGE[:500_000]
+    proxy.next_requests += [None, "fails"] * s3_store.TRIES  # An error in between does not lose what has arrived.
+    assert store.get("a") == LARGE
     proxy.body_bytes_max = 1000
     with pytest.raises(ArchiveUnreachable):
         store.get("a")
@@ -115,8 +117,21 @@ def test_only_a_large_put_gets_more_time_behind_a_slow_proxy(store, proxy, monke
     monkeypatch.setattr(s3_store, "SILENCE_S", 0.2)
     proxy.fault = lambda: time.sleep(0.5)
     store.replace("a", LARGE)
+    proxy.next_requests += ["hangs"] * (s3_store.TRIES + 1)
     with pytest.raises(ArchiveUnreachable, match="ReadTimeoutError"):
         store.replace("b", LARGE[1:])
+    assert proxy.next_requests
+
+
+def test_a_large_put_to_a_store_that_hangs_gets_only_one_long_try(store, proxy, monkeypatch):
+    monkeypatch.setattr(s3_store, "SILENCE_S", 0.2)
+    monkeypatch.setattr(s3_store, "LARGE_PUT_TIMEOUT_S_MAX", 0.3)
+    new_client, timeouts_s = s3_store._new_client, []
+    monkeypatch.setattr(s3_store, "_new_client", lambda seconds: timeouts_s.append(seconds) or new_client(seconds))
+    proxy.fault = "hangs"
+    with pytest.raises(ArchiveUnreachable, match="ReadTimeoutError"):
+        store.replace("a", LARGE)
+    assert timeouts_s == [0.2, 0.3]
 
 
 def test_a_key_that_stays_refused_gets_a_new_client_only_after_a_pause(store, proxy):

@@ -8,6 +8,7 @@ import pytest
 
 from bankd.errors import ArchiveUnreachable
 from bankd.shipper import threads
+from bankd.shipper.core import Answer
 from bankd.shipper.notes import Notes, Progress
 from bankd.shipper.threads import FINISH_S, ROUND_TRIPS, SLOW_STORE_S_MAX, RunningShipper
 from bankd.storage.archive import objects
@@ -250,3 +251,16 @@ def test_a_second_closer_does_not_prolong_the_wait_for_a_dead_store(clock):
     clock.events = {2: close, 4: close}
     close()
     assert clock.now_s == pytest.approx(FINISH_S, abs=4 * threads.POLL_S)
+
+
+@pytest.mark.slow
+def test_a_second_closer_gets_its_full_time_if_the_first_one_only_waits_for_a_base(clock):
+    def close_again():
+        shipper.core.answer = Answer(ticket=1)
+        shipper.finish()
+
+    shipper = RunningShipper(None, World().store, new_notes(), 1, warn=print, inform=print)
+    clock.events[4] = close_again
+    shipper.finish()
+    assert not shipper.wait_for_store(lambda: False, FINISH_S)
+    assert clock.now_s == pytest.approx(4 + FINISH_S, abs=2 * threads.POLL_S)

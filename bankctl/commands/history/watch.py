@@ -89,15 +89,18 @@ def watch(
     currencies = Currencies(context, read=read)
 
     def row_despite_outage(change: Change) -> Row:
-        """A row may need a lookup of the account's currency. Retry that as `pages` retries its calls."""
+        """A row may need a lookup of the account's currency. Retry that until a node answers."""
+        has_failed = False
         while True:
             try:
                 return row_of_change(change, account, currencies)
             except BankError as error:
                 if not error.retryable:
                     raise
-                printer.flush()
-                note_outage(context, error)
+                if not has_failed:
+                    printer.flush()
+                    note_outage(context, error)
+                has_failed = True
                 time.sleep(RETRY_S)
 
     def rows_of_pages(all_pages: Iterator[ChangesPage]) -> Iterator[Row]:

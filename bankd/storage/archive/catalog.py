@@ -58,9 +58,8 @@ FOLLOWED_OBJECTS_MAX: Final = 1000
 # A quick survey reads this many of the newest timelines, and those that the marks name. It misses an upload to an older
 # timeline if that upload was delayed until this many newer timelines had begun. A full survey finds such an upload.
 RECENT_TIMELINES: Final = 4
-USUAL_HEADER_BYTES: Final = (
-    1 << 14
-)  # of a base. A longer header, with hundreds of history files, takes a second request.
+# The first request for the header of a base asks for this much. Only hundreds of history files make a header longer.
+USUAL_HEADER_BYTES: Final = 1 << 14
 
 _OUR_NAMES: Final = (objects.BANK, objects.PROBE, objects.FORKS, objects.CHOICE, objects.FILES, objects.TIMELINES)
 # Names with these prefixes do not count when `Catalog.bank` checks that a location is empty.

@@ -7,13 +7,13 @@ from collections.abc import Callable
 from io import BytesIO
 from typing import Any, Final
 
-from botocore import exceptions
+from bankd.errors import ArchiveUnreachable, ArchiveUnusable
 
 CHUNK_BYTES: Final = 1 << 16  # A download is resumed only if its last connection has delivered this much.
 
 
-def read_body(response: Any, get_object: Callable[..., Any]) -> bytes:
-    """Return the body of a response. `get_object(Range=...)` asks for another part of the same object.
+def read_body(response: Any, get_range: Callable[[str], Any]) -> bytes:
+    """Return the body of a response. `get_range` asks for a range of the same object, and does its own retries.
 
     Raises as boto3 does. The caller must then begin again.
     """
@@ -24,25 +24,27 @@ def read_body(response: Any, get_object: Callable[..., Any]) -> bytes:
         try:
             while chunk := body.read(CHUNK_BYTES):  # boto3 detects a truncated body at the last, empty read.
                 received.write(chunk)
+        except MemoryError:
+            raise
         except Exception:
             body.close()
             has_progressed = received.tell() - began_at >= CHUNK_BYTES
-            body = _rest_of(response, received.tell(), get_object) if has_progressed else None
+            body = _rest_of(response, received.tell(), get_range) if has_progressed else None
             if body is None:
                 raise
         else:
             return received.getvalue()
 
 
-def _rest_of(response: Any, offset: int, get_object: Callable[..., Any]) -> Any:
+def _rest_of(response: Any, offset: int, get_range: Callable[[str], Any]) -> Any:
     """Return the body that continues a response at `offset`, or None if the store does not give exactly that."""
     size, version = response.get("ContentLength"), response.get("ETag")
     begins_at_start = response.get("ContentRange", "bytes 0-").startswith("bytes 0-")
     if size is None or version is None or not begins_at_start:
         return None
     try:
-        rest = get_object(Range=f"bytes={offset}-{size - 1}")
-    except exceptions.ClientError:  # The object may have been deleted, which a new download will report.
+        rest = get_range(f"bytes={offset}-{size - 1}")
+    except (ArchiveUnreachable, ArchiveUnusable):  # The object may have been deleted, which a new download reports.
         return None
     # The object may have been replaced, or a proxy may have ignored the range.
     if (rest.get("ETag"), rest.get("ContentLength")) != (version, size - offset):

@@ -17,6 +17,7 @@ from threading import Event, Lock
 from time import monotonic
 from typing import Any, Final, TypeVar
 
+import attrs
 import boto3
 from botocore import exceptions
 from botocore.config import Config
@@ -30,12 +31,12 @@ from bankd.storage.archive.store import ObjectCold, Patience, cold
 
 T = TypeVar("T")
 
-CONNECT_S: Final = 3.0
+CONNECT_S: Final = 3.0  # urllib3 also applies it to each send of a request's body.
 SILENCE_S: Final = 10.0  # the read timeout
-# A large put that gets no response is repeated with more time: enough for a link of this speed, up to the maximum.
+# A large put without a response is repeated once with more time: enough for a link of this speed, up to the maximum.
 LARGE_PUT_BYTES: Final = 1 << 20
 SLOW_BYTES_PER_S: Final = 100_000
-LARGE_PUT_SILENCE_S_MAX: Final = 120.0
+LARGE_PUT_TIMEOUT_S_MAX: Final = 120.0
 TRIES: Final = 3  # attempts for each request; a `Patience` allows more
 PAUSE_S_MIN: Final = 0.5  # The pause between two tries grows by this, up to the maximum.
 PAUSE_S_MAX: Final = 4.0
@@ -71,10 +72,10 @@ class S3Store:
         self._closed = Event()
 
     def create(self, name: str, data: bytes) -> bool:
-        return self._request(partial(self._put, name, data, IfNoneMatch="*"))
+        return self._request(partial(self._put, name, _Upload(data), IfNoneMatch="*"))
 
     def replace(self, name: str, data: bytes) -> None:
-        self._request(partial(self._put, name, data))
+        self._request(partial(self._put, name, _Upload(data)))
 
     def get(self, name: str, bytes_max: int | None = None) -> bytes | None:
         part = {} if bytes_max is None else {"Range": f"bytes=0-{bytes_max - 1}"}
@@ -109,12 +110,12 @@ class S3Store:
         if self._client is not None:
             self._client.close()
 
-    def _put(self, name: str, data: bytes, client: Any, **condition: str) -> bool:
+    def _put(self, name: str, upload: "_Upload", client: Any, **condition: str) -> bool:
         """Upload an object. Return False if the store refuses it because `condition` does not hold."""
         # Some stores lack the trailing checksums that boto3 would send, and a bucket with Object Lock needs a checksum.
-        checksum = b64encode(md5(data, usedforsecurity=False).digest()).decode()
+        checksum = b64encode(md5(upload.data, usedforsecurity=False).digest()).decode()
         try:
-            _put_object(client, data, Bucket=self._bucket, Key=self._prefix + name, ContentMD5=checksum, **condition)
+            upload.send(client, Bucket=self._bucket, Key=self._prefix + name, ContentMD5=checksum, **condition)
         except exceptions.ClientError as error:
             if condition and code_of(error) == "PreconditionFailed":
                 return False
@@ -122,9 +123,9 @@ class S3Store:
         return True
 
     def _get(self, name: str, bytes_max: int | None, client: Any, **part: str) -> bytes | None:
-        get_object = partial(client.get_object, Bucket=self._bucket, Key=self._prefix + name)
+        where = {"Bucket": self._bucket, "Key": self._prefix + name}
         try:
-            response = get_object(**part)
+            response = client.get_object(**where, **part)
         except exceptions.ClientError as error:
             match code_of(error):
                 case "NoSuchKey":
@@ -135,7 +136,7 @@ class S3Store:
                     raise cold(name) from None
             raise
         if bytes_max is None or response.get("ContentLength", inf) <= bytes_max:
-            return read_body(response, get_object)
+            return read_body(response, lambda rest: self._request(lambda again: again.get_object(**where, Range=rest)))
         with closing(response["Body"]) as body:  # A proxy has ignored the range, or does not tell the length.
             return bytes(body.read(bytes_max))
 
@@ -207,20 +208,27 @@ class S3Store:
         return True
 
 
-def _put_object(client: Any, data: bytes, **arguments: str) -> None:
-    """Send a put, and repeat a large one with a longer timeout if no response comes.
+@attrs.define
+class _Upload:
+    """The body of a put, across its tries.
 
-    A proxy or a tunnel may accept megabytes at once, and forward them slowly. The read timeout runs meanwhile. boto3
-    fixes that timeout for each client, so the repetition needs a client of its own.
+    A proxy or a tunnel may accept megabytes at once, and forward them slowly. The read timeout runs meanwhile. So
+    a large body that gets no response is sent once more, by a new client with a longer read timeout.
     """
-    try:
-        client.put_object(Body=data, **arguments)
-    except exceptions.ReadTimeoutError:
-        if len(data) < LARGE_PUT_BYTES:
-            raise
-        silence_s = min(SILENCE_S + len(data) / SLOW_BYTES_PER_S, LARGE_PUT_SILENCE_S_MAX)
-        with closing(_new_client(silence_s)) as patient_client:
-            patient_client.put_object(Body=data, **arguments)
+
+    data: bytes
+    _has_waited_long: bool = False
+
+    def send(self, client: Any, **arguments: str) -> None:
+        try:
+            client.put_object(Body=self.data, **arguments)
+        except exceptions.ReadTimeoutError:
+            if len(self.data) < LARGE_PUT_BYTES or self._has_waited_long:
+                raise
+            self._has_waited_long = True
+            silence_s = min(SILENCE_S + len(self.data) / SLOW_BYTES_PER_S, LARGE_PUT_TIMEOUT_S_MAX)
+            with closing(_new_client(silence_s)) as patient_client:
+                patient_client.put_object(Body=self.data, **arguments)
 
 
 def _hash_aws_settings() -> int:

@@ -60,7 +60,7 @@ def archive(request, written, tmp_path, monkeypatch):
         yield Archive(open_store(str(shutil.copytree(written.archive, tmp_path / "archive"))))
         return
     client = request.getfixturevalue("minio")
-    monkeypatch.setattr(s3_store, "_new_client", lambda _: client)  # To make one takes longer than most commands do.
+    monkeypatch.setattr(s3_store, "_new_client", lambda *_: client)  # To make one takes longer than most commands do.
     with closing(open_store(f"s3://{BUCKET}/{tmp_path.name}")) as store:
         for name, data in objects_in(written.archive).items():
             assert store.create(name, data)
