@@ -30,6 +30,8 @@ from tests.bankctl.helpers import with_and_without
 from tests.base.terminal.terminals import Window
 from tests.client.fake_server import FakeServer
 
+pytestmark = pytest.mark.slow
+
 FILES = {
     "zero.csv": b"from,to,amount\nann,bob,0.00\n",
     "pay.csv": b"from,to,amount\nann,bob,1.00\n",
@@ -460,7 +462,6 @@ def path_of(line):
     return parse(GRAMMAR, shlex.split(line), {}).command.path
 
 
-@pytest.mark.slow
 def test_every_command_and_every_flag_has_its_line():
     tried = {(path_of(with_and_without(line)[0]), re.search(r"\[(--[\w-]+)", line)[1]) for line in EFFECTS}
     # The group `backup` needs a real bank. Its table is in tests/storage/archive/reading/test_commands.py.

@@ -7,6 +7,8 @@ import pytest
 from bankd.books import Chart, balance_sheet, income_statement
 from bankd.client import NO_FLOOR, legs
 
+pytestmark = pytest.mark.slow
+
 CHART = Chart({"Assets:Bank": ["ext"], "Income:Fees": ["fees"]})
 SANTIAGO = "America/Santiago"  # 8 September 2024 began at 01:00.
 ASUNCION = "America/Asuncion"  # 1 October 2023 began at 01:00.

@@ -13,6 +13,8 @@ from tests.client.every_client import async_client, every_client
 from tests.client.fake_server import Die, DropAfter, DropBefore, Refuse
 from tests.client.older_server import ServerWithoutSuffixes
 
+pytestmark = pytest.mark.slow
+
 
 def bare(change_or_page):
     """Return its position without the suffix, which it must have."""

@@ -33,6 +33,8 @@ from tests.server.gateway.harness.process import free_address
 from tests.server.gateway.harness.secured import TOKENS
 from tests.server.gateway.harness.threaded import GatewayThread
 
+pytestmark = pytest.mark.slow
+
 CLIENTS = {"grpcio": Grpcio, "grpc-js": GrpcJs, "TypeScript": TypeScript, "BankClient": OwnProtocol}
 WITHOUT_MESSAGES = ("TypeScript", "BankClient")  # they keep those of answers to themselves
 OUTCOME = ("status", "index", "time_ns", "time", "available")

@@ -7,6 +7,8 @@ from bankd.pb import bank_pb2
 from bankd.wire.frames import REQUEST_BYTES_MAX
 from tests.server.gateway.harness.calls import DEADLINE_S, refused
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("body", [b"\x0a\x04\x0a\x02\xff\xfe", b"\xff", b"\x0a\x7f"], ids=["UTF-8", "tag", "length"])
 def test_bytes_that_are_no_request_are_an_invalid_argument(bank, body):  # K5

@@ -9,6 +9,8 @@ from bankd.storage.archive.timelines import follows
 from tests.markers import marked
 from tests.shipper.world import HANG_S_MAX, KEEP_S, Address, S, World, run_seeds, shrink_limits
 
+pytestmark = pytest.mark.slow
+
 POLL_S = 1.0
 EVENTS = {"writes": 10, "snapshot": 1, "restart": 1, "members": 1, "kill": 2, "outage": 1, "prune": 3, "kill prune": 1}
 OTHER_HISTORIES = {"copy": 1, "restore": 1, "swap": 0.5}

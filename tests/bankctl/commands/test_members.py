@@ -15,6 +15,8 @@ from tests.bankctl import harness
 from tests.bankctl.harness import Keyboard
 from tests.client.fake_server import FakeBank
 
+pytestmark = pytest.mark.slow
+
 N1, N2, N3, N4 = map(NodeId, ("n1", "n2", "n3", "n4"))
 LEARNS = MembershipReport(LogIndex(5), (N1, N2, N3), (N4,), is_done=False, awaited=N4, last_index=LogIndex(9))
 ask = partial(harness.ask, terminal=True, environ={"COLUMNS": "300"})

@@ -16,6 +16,8 @@ from tests.bankctl.harness import bankctl
 from tests.books.export.banks import DAY_NS, NOVEMBER_NS, Books
 from tests.storage.replica.shop import leg, pay, submit
 
+pytestmark = pytest.mark.slow
+
 HEADER = "reference,amount\n"
 CLEAN = f"{HEADER}ch_1,1200.00\nch_2,45.50\nch_0,-20.00\n"
 NOVEMBER = ("--account", "ext:cards", "--month", "2026-11")
@@ -87,7 +89,6 @@ def test_every_form_of_a_file_that_agrees_leaves_nothing_open(run, content, flag
     assert (ran.exit, found(ran)) == (Exit.OK, MATCHED)
 
 
-@pytest.mark.slow
 def test_a_workbook_with_a_sum_and_a_parquet_file_are_read(run, tmp_path):
     import pyarrow as pa
     import pyarrow.parquet as pq

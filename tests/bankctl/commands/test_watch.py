@@ -8,6 +8,8 @@ from bankd.client import SyncBankClient
 from bankd.errors import Exit, Unavailable
 from tests.client.fake_server import NOT_LEADER
 
+pytestmark = pytest.mark.slow
+
 
 def bare(text):
     """Return a text without the suffix of the one position in it."""

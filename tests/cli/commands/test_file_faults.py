@@ -24,6 +24,8 @@ from tests.core.ledger.traffic import Traffic
 from tests.project.compatibility.archives import unpack_archive
 from tests.storage.replica.nodes import Node, bank_after
 
+pytestmark = pytest.mark.slow
+
 CONFIG = """
 node = { id = "n1", data_dir = "data" }
 cluster = { name = "main", bootstrap = ["n1=127.0.0.1:7401"] }

@@ -63,6 +63,7 @@ def test_systemd_is_told_that_a_waiting_node_has_started_so_that_the_command_can
             node.kill()
 
 
+@pytest.mark.slow
 @pytest.mark.processes
 def test_command_says_so_if_the_node_at_the_address_has_another_data_directory(tmp_path, monkeypatch, capsys):
     monkeypatch.setattr("bankd.cli.provision.begin.PATIENCE_S", 0.3)

@@ -13,6 +13,8 @@ from bankd.cli.provision.certificates import make_ca, make_certificate
 from bankd.wire.tls.names import CertificateName, Holder, find_name
 from tests.base.config.samples import GOOD
 
+pytestmark = pytest.mark.slow
+
 NOW = datetime(2026, 3, 1, tzinfo=UTC)
 
 

@@ -21,6 +21,8 @@ from tests.server.gateway.harness.calls import Bank, change_request, unpack
 from tests.server.gateway.harness.threaded import GatewayThread
 from tests.server.http2.http2_client import Client
 
+pytestmark = pytest.mark.slow
+
 
 def names(page):
     return [change.opened.account.id or change.transfer.client_tx_id for change in page.changes]

@@ -35,6 +35,8 @@ from tests.storage.histories import open_data_dir
 from tests.storage.replica.nodes import FILE_ROWS, MEMBERS, Node, bank_after, config_of, newest
 from tests.storage.snapshots.samples import CLUSTER
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def traffic():
@@ -55,7 +57,6 @@ def names(directory):
     return sorted(path.name for path in directory.iterdir() if path.suffix != ".ids")
 
 
-@pytest.mark.slow
 def test_follower_is_sent_only_the_history_files_that_it_lacks(tmp_path, bank, traffic):
     leader, follower = Node(tmp_path / "n1"), Node(tmp_path / "n2")
     first = leader.take(bank.ledger)
@@ -72,7 +73,6 @@ def test_follower_is_sent_only_the_history_files_that_it_lacks(tmp_path, bank, t
     assert received.ledger.transfer_count == bank.ledger.transfer_count
 
 
-@pytest.mark.slow
 def test_follower_takes_no_damaged_history_file_for_one_that_it_need_not_receive(tmp_path, bank, traffic):
     leader, follower = Node(tmp_path / "n1"), Node(tmp_path / "n2")
     leader.take(bank.ledger)
@@ -89,7 +89,6 @@ def test_follower_takes_no_damaged_history_file_for_one_that_it_need_not_receive
     assert rows.read_bytes() == sound
 
 
-@pytest.mark.slow
 def test_older_snapshot_of_the_leader_takes_no_history_file_from_a_later_state(tmp_path, bank):
     leader, follower = Node(tmp_path / "n1"), Node(tmp_path / "n2")
     leader.take(bank.ledger)
@@ -217,7 +216,6 @@ def test_backup_in_one_file_has_everything_and_any_damage_is_found(tmp_path, ban
     assert files.verify(path).damage is not None
 
 
-@pytest.mark.slow
 def test_each_backup_in_a_folder_adds_only_the_new_history_files(tmp_path, bank, traffic):
     node, folder = Node(tmp_path / "n1"), BackupFolder(tmp_path / "backups")
     folder.path.mkdir()
@@ -237,7 +235,6 @@ def test_each_backup_in_a_folder_adds_only_the_new_history_files(tmp_path, bank,
     assert "history file" in str(files.verify(folder.path / backup.name).damage)
 
 
-@pytest.mark.slow
 def test_damaged_history_file_in_a_folder_is_fetched_again(tmp_path, bank):
     node, folder = Node(tmp_path / "n1"), BackupFolder(tmp_path / "backups")
     folder.path.mkdir()
@@ -250,7 +247,6 @@ def test_damaged_history_file_in_a_folder_is_fetched_again(tmp_path, bank):
         rows.write_bytes(rows.read_bytes()[:-60] + bytes(60))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("in_one_file", [True, False])
 def test_backup_with_history_files_is_restored(tmp_path, bank, in_one_file):
     node, data = Node(tmp_path / "n1"), bytearray()
@@ -271,7 +267,6 @@ def test_backup_with_history_files_is_restored(tmp_path, bank, in_one_file):
     assert f"hist/{rows.name}" in [damage.file for damage in verify(tmp_path / "new").damages]
 
 
-@pytest.mark.slow
 def test_new_cluster_of_a_survivor_keeps_its_history_files(tmp_path, bank):
     node = Node(tmp_path / "n1")
     node.take(bank.ledger)
@@ -287,7 +282,6 @@ def test_new_cluster_of_a_survivor_keeps_its_history_files(tmp_path, bank):
     assert ids[0] == ids[1] != {}, "to make them again takes minutes"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "again", "words"), [
     ("transfer", 12, "expected each transfer id once, not twice in rows [1, 12]"),
     ("transfer", 16, "expected a new id for each transfer, not again that of row 1"),

@@ -14,6 +14,8 @@ from bankd.storage.archive.folder_store import FolderStore
 from bankd.storage.archive.store import cold
 from tests.storage.archive.reading.archives import objects_in
 
+pytestmark = pytest.mark.slow
+
 REPAIR = "run --data old --once --new-base"
 
 
@@ -40,7 +42,6 @@ def cold_names(monkeypatch):
     return names
 
 
-@pytest.mark.slow
 def test_a_program_checks_restores_and_prunes(library, moments):
     assert library.check()
     assert not library.check(max_age=timedelta(minutes=2))
@@ -79,7 +80,6 @@ def test_a_name_with_a_dot_is_a_folder_unless_it_ends_like_a_configuration(archi
     assert (archive.restore(name).exit is Exit.OK) == Path(name).is_dir() == is_folder
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("without_serial", [(), range(9), (3, 4)], ids=str)
 def test_the_quick_check_finds_each_hole_also_in_the_log_of_version_0_4(archive, library, without_serial):
     store, log, serial = archive.store, archive.log(), 0
