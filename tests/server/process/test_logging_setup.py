@@ -23,6 +23,7 @@ from bankd.server.node.io.error_text import describe_error, innermost, peer_host
 from bankd.server.node.io.transport import TcpTransport
 from bankd.server.node.serve import run
 from bankd.server.process.logging_setup import (
+    AUDIT_LOGGERS,
     LINES_PER_SECOND_MAX,
     LOGGERS,
     REMEMBERED_LINES_MAX,
@@ -137,6 +138,8 @@ def stderr(monkeypatch):
     configure_logging(LogSection())
     root.handlers[:] = handlers
     root.setLevel(level)
+    for name in AUDIT_LOGGERS:  # Each configuration turns them on, and later tests expect an empty log.
+        logging.getLogger(name).setLevel(logging.NOTSET)
 
 
 @pytest.mark.parametrize(
