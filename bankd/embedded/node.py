@@ -146,6 +146,16 @@ class EmbeddedNode(ManagedNode):
         self._serving().run_in_node(function)
         self.check()
 
+    @property
+    def applied_index(self) -> int:
+        """The index of the last applied log entry, or 0 if the node is not running."""
+        return 0 if self._run is None else self._run.applied_index
+
+    def end_writes(self) -> None:
+        """Refuse new writes until the node is opened again, and wait for those that have begun."""
+        if self._run is not None:
+            self._run.end_writes()
+
     def raise_failure(self) -> None:
         """Raise the error with which the node has ended, if there was one."""
         if self._run is not None and self._run.failure is not None:

@@ -46,7 +46,7 @@ from bankd.server.node.io.error_text import innermost, only_error
 from bankd.server.node.monitor.health import Health
 from bankd.server.node.replica_driver.calls import InternalCall
 from bankd.server.node.replica_driver.loop import monotonic_ns
-from bankd.server.node.replica_driver.node import Node
+from bankd.server.node.replica_driver.node import SHUTTING_DOWN, Node
 from bankd.server.node.serve import serve
 from bankd.server.node.tasks.readiness import can_read
 from bankd.types import LogIndex
@@ -60,6 +60,8 @@ FLAG_POLL_S: Final = 0.05  # Setting a flag wakes one waiting thread at once. Th
 CLOSED: Final = Refusal(Code.UNAVAILABLE, "CLIENT_CLOSED", "the bank is closed")
 
 _runs: Final[set["Run"]] = set()  # the runs whose threads are still alive
+# The program's exit calls these right before it stops the nodes. backup.py adds the last uploads.
+exit_steps: Final[list[Callable[[], None]]] = []
 
 
 class _Flag:
@@ -111,11 +113,13 @@ class Run:
         self._inbox = inbox
         self._owner_pid = os.getpid()
         self._stop_asked = trio.Event()
+        self._end_of_writes_asked = trio.Event()
         self._trio_token: trio.lowlevel.TrioToken | None = None  # lets other threads call into the node's event loop
         self._node: Node | None = None  # None until the node is ready, and after it has ended
         self._has_thread = False  # whether the thread got going before any call of `stop`
         self.is_stopped = False  # whether `stop` was called; the thread may still be running
         self._ready_or_ended = _Flag()
+        self._writes_ended = _Flag()
         self._ended = _Flag()
         # The error that ended the thread; None while it runs, and after a clean stop.
         self.failure: BaseException | None = None
@@ -142,6 +146,12 @@ class Run:
     def refusal(self) -> Refusal | None:
         """Why the node takes no connections from this process, or None if it does."""
         return self._refusal if self.is_ours else _refusal_in_child(self._folder, self._owner_pid)
+
+    @property
+    def applied_index(self) -> int:
+        """The index of the last applied log entry. It is 0 until the node is ready, and after it has ended."""
+        node = self._node
+        return 0 if node is None else node.replica.ledger.applied_index
 
     def hosts(self, folder: Path) -> bool:
         """Whether the node takes calls as the host of this shared folder."""
@@ -173,6 +183,17 @@ class Run:
         except (trio.Cancelled, trio.RunFinishedError):
             self.wait_ended()
 
+    def end_writes(self) -> None:
+        """Make the node refuse new writes, and wait until it has answered the others. It still answers reads."""
+        # Under `forks.guard`, waiting could deadlock, as in `wait_ended`.
+        if self._node is None or self._trio_token is None or not self.is_ours or forks.holds_guard():
+            return
+        with suppress(trio.RunFinishedError):
+            self._trio_token.run_sync_soon(self._end_of_writes_asked.set)
+        if self._inbox is not None:
+            self._inbox.stop_lingering()
+        self._writes_ended.wait()
+
     def stop(self) -> None:
         """Ask the node to finish its work and to end. A forked child leaves its parent's node alone."""
         with forks.guard:
@@ -203,6 +224,7 @@ class Run:
             self.listener.close_waiting()
             _runs.discard(self)
         self._ended.set()
+        self._writes_ended.set()
         self._ready_or_ended.set()
 
     # The node's thread
@@ -256,7 +278,7 @@ class Run:
                 environment,
                 shutdown,
                 health=health,
-                on_started=lambda node: nursery.start_soon(self._report_ready, node),
+                on_started=lambda node: nursery.start_soon(self._accompany, node),
             )
             nursery.cancel_scope.cancel()
 
@@ -279,6 +301,18 @@ class Run:
             while health.node is not None and _has_snapshot_work(health.node):  # noqa: ASYNC110
                 await trio.sleep(POLL_S)
         shutdown.set()
+
+    async def _accompany(self, node: Node) -> None:
+        await self._report_ready(node)
+        await self._end_writes_when_asked(node)
+
+    async def _end_writes_when_asked(self, node: Node) -> None:
+        await self._end_of_writes_asked.wait()
+        node.write_gate.close(SHUTTING_DOWN)
+        with trio.move_on_after(self._config.limits.drain_timeout_s):
+            # This begins with a read, which the replica gets after all writes that have passed the gate.
+            await _wait_until(node, lambda: not node.replica.has_waiting_writes)
+        self._writes_ended.set()
 
     async def _report_ready(self, node: Node) -> None:
         if self._inbox is not None:
@@ -370,6 +404,10 @@ def dial_host(folder: Path) -> socket | None:
 @atexit.register
 def _close_all() -> None:
     """Close the banks that the program has left open. Without this they end as in a crash, which loses nothing."""
-    for run in _runs.copy():
-        run.stop()
-        run.wait_ended()
+    try:
+        for step in exit_steps:
+            step()
+    finally:
+        for run in _runs.copy():
+            run.stop()
+            run.wait_ended()

@@ -41,7 +41,7 @@ class SyncEmbeddedBank(SyncBankClient):
 
         This waits for a snapshot that is being written, at most for `limits.drain_timeout`. With a backup, it first
         waits up to 5 seconds until the last writes are in the archive, or up to 30 if the store is slow but working,
-        or a new timeline's first snapshot is on its way.
+        or a new timeline's first snapshot is on its way. Writes that other programs make meanwhile get one more wait.
 
         Closing a closed bank does nothing. A `with` block opens it again; a bank in memory is then empty. After
         Ctrl-C this still waits until the folder is free. A second Ctrl-C ends the wait, and the bank closes by itself.

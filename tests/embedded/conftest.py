@@ -6,7 +6,9 @@ import threading
 import pytest
 
 from bankd.core.ledger.spilled import FILE_ROWS
-from bankd.embedded import open_bank
+from bankd.embedded import backup, open_bank
+from tests.shipper.harness import wait_no_shipper
+from tests.waiting import GIVE_UP_S
 
 
 @pytest.fixture
@@ -16,6 +18,15 @@ def folder(tmp_path):
         bank.create_account("ann", initial_balance=100)
         bank.create_account("bob")
     return tmp_path / "bank"
+
+
+@pytest.fixture
+def archive(tmp_path, monkeypatch):
+    """A busy machine must not end the waits for this archive. No shipper may outlive its test."""
+    monkeypatch.setattr(backup, "OPEN_S", GIVE_UP_S)
+    monkeypatch.setattr(backup, "FINISH_S", GIVE_UP_S)
+    yield str(tmp_path / "archive")
+    wait_no_shipper()
 
 
 @pytest.fixture(scope="session")

@@ -12,6 +12,8 @@ from bankd.server.node.io.environment import random_u64
 from bankd.storage.files import disk
 from bankd.storage.files.disk import OsDisk
 from bankd.storage.replica.start import open_disk
+from tests.shipper.harness import HOUR_S
+from tests.waiting import GIVE_UP_S
 
 
 def config_of(path, *overrides, **environ):
@@ -23,6 +25,11 @@ def start(config, **arguments):
 
 
 on_both_loops = pytest.mark.parametrize("backend", ["asyncio", "trio"])
+
+
+def opened(folder, archive, opener=open_bank, **options):
+    """Open a bank whose last write is shipped only by a wait, or by closing."""
+    return opener(folder, backup=archive, **{"backup_interval_s": HOUR_S, "timeout_s": GIVE_UP_S} | options)
 
 
 def balances(bank):

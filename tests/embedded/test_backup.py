@@ -18,23 +18,9 @@ from bankd.shipper.threads import RunningShipper
 from bankd.storage.archive.folder_store import FolderStore
 from bankd.storage.files.lock import OsLock
 from bankd.storage.files.shipper_files import is_shipped
-from tests.embedded.helpers import balances
-from tests.shipper.harness import HOUR_S, ends, pay, wait_no_shipper, wait_shipped
+from tests.embedded.helpers import balances, opened
+from tests.shipper.harness import ends, pay, wait_shipped
 from tests.waiting import GIVE_UP_S
-
-
-@pytest.fixture
-def archive(tmp_path, monkeypatch):
-    """A busy machine must not end the waits for this archive. No shipper may outlive its test."""
-    monkeypatch.setattr(backup, "OPEN_S", GIVE_UP_S)
-    monkeypatch.setattr(backup, "FINISH_S", GIVE_UP_S)
-    yield str(tmp_path / "archive")
-    wait_no_shipper()
-
-
-def opened(folder, archive, opener=open_bank, **options):
-    """Open a bank whose last write is shipped only by a wait, or by closing."""
-    return opener(folder, backup=archive, **{"backup_interval_s": HOUR_S, "timeout_s": GIVE_UP_S} | options)
 
 
 def pay_blocking(folder, archive, **options):

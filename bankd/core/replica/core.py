@@ -160,6 +160,11 @@ class Replica:
     # Views
 
     @property
+    def has_waiting_writes(self) -> bool:
+        """Whether a write is queued or proposed, and has no answer yet."""
+        return self._writes.count > 0
+
+    @property
     def last_proposed_ns(self) -> int:
         """The monotonic time of this node's latest proposal that has been applied, or 0 if there is none."""
         return self._writes.last_proposed_ns

@@ -1,4 +1,4 @@
-"""Make the replica refuse writes when disk or memory is short, or when another copy has replaced this bank.
+"""Make the replica refuse writes when disk or memory is short, or when the bank was replaced, or is about to close.
 
 A bank is *replaced* when another copy, such as one restored from its backup, has taken over. Further writes here would
 be missing from that copy. The data directory of a replaced bank has a marker file, the "note"
@@ -36,6 +36,7 @@ class WriteGate:
 
     def __init__(self, environment: Environment, folder: Path, post: Callable[[RoomForWrites], None]) -> None:
         self.replaced: Refusal | None = None  # the error for all writes while the bank is replaced
+        self._closed: Refusal | None = None  # the error for all writes after `close`
         self._folder = folder if isinstance(environment.disk, OsDisk) else None  # None for an in-memory disk
         # A program that embeds the node needs no warning in the log, because its own write raises the error.
         self._log_level = logging.WARNING if environment.owns_process else logging.INFO
@@ -51,6 +52,11 @@ class WriteGate:
     def set_room(self, room: RoomForWrites) -> None:
         """Record whether disk space and memory allow writes. tasks/resource_watch.py calls this once a second."""
         self._room = room
+        self._tell_replica()
+
+    def close(self, refusal: Refusal) -> None:
+        """Refuse all further writes. Reads go on, so that a shipper can still get the end of the log."""
+        self._closed = refusal
         self._tell_replica()
 
     def read_note(self, *, has_peers: bool) -> None:
@@ -69,7 +75,7 @@ class WriteGate:
         self._tell_replica()
 
     def _tell_replica(self) -> None:
-        room = attrs.evolve(self._room, refusal=self.replaced or self._room.refusal)
+        room = attrs.evolve(self._room, refusal=self.replaced or self._closed or self._room.refusal)
         if room != self._posted:
             self._posted = room
             self._post(room)
