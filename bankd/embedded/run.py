@@ -56,11 +56,12 @@ log = logging.getLogger("bankd.embedded")
 
 POLL_S: Final = 0.001  # how often to check on a node that is starting or stopping
 FLAG_POLL_S: Final = 0.05  # Setting a flag wakes one waiting thread at once. The others poll at this interval.
+END_OF_WRITES_S_MAX: Final = 5.0  # how long `end_writes` waits for writes that a slow disk holds up
 
 CLOSED: Final = Refusal(Code.UNAVAILABLE, "CLIENT_CLOSED", "the bank is closed")
 
 _runs: Final[set["Run"]] = set()  # the runs whose threads are still alive
-# The program's exit calls these right before it stops the nodes. backup.py adds the last uploads.
+# The program's exit calls these right before it stops the nodes. backup.py adds the closing of the backups.
 exit_steps: Final[list[Callable[[], None]]] = []
 
 
@@ -309,7 +310,7 @@ class Run:
     async def _end_writes_when_asked(self, node: Node) -> None:
         await self._end_of_writes_asked.wait()
         node.write_gate.close(SHUTTING_DOWN)
-        with trio.move_on_after(self._config.limits.drain_timeout_s):
+        with trio.move_on_after(END_OF_WRITES_S_MAX):
             # This begins with a read, which the replica gets after all writes that have passed the gate.
             await _wait_until(node, lambda: not node.replica.has_waiting_writes)
         self._writes_ended.set()

@@ -9,12 +9,12 @@ import pytest
 import trio
 
 from bankd.client import SyncBankClient
-from bankd.embedded import backup, open_bank
+from bankd.embedded import backup
 from bankd.embedded.shipping import Shipping
 from bankd.errors import Unavailable
 from bankd.server.node.replica_driver.loop import ReplicaLoop
 from tests.embedded.helpers import free_address, opened
-from tests.shipper.harness import ends, pay, wait_shipped
+from tests.shipper.harness import ends, pay
 from tests.waiting import GIVE_UP_S
 
 pytestmark = pytest.mark.slow
@@ -99,28 +99,53 @@ async def test_quiet_bank_needs_one_upload_and_takes_writes_when_it_is_open_agai
     assert (uploads, ends(archive), caplog.messages) == ([True, True], [index], [])
 
 
-@pytest.mark.parametrize("when", ["during the upload", "in a later exit hook"])
-def test_shared_bank_takes_late_writes_and_warns_once(when, folder, archive, monkeypatch, caplog):
-    with opened(folder, archive, shared=True) as bank:
+def test_ctrl_c_between_the_uploads_warns_of_a_late_write(folder, archive, monkeypatch, caplog):
+    def pay_and_interrupt():
         pay(bank)
-        if when == "during the upload":
-            after_uploads(monkeypatch, lambda: pay(bank))
+        raise KeyboardInterrupt
+
+    with opened(folder, archive) as bank:
+        after_uploads(monkeypatch, pay_and_interrupt)
+        with pytest.raises(KeyboardInterrupt):
+            backup._close_all()
+    assert caplog.text.count("lacks the newest writes") == 1
+
+
+@pytest.mark.parametrize("shared", [False, True])
+def test_quiet_exit_needs_one_upload(shared, folder, archive, monkeypatch, caplog):
+    uploads = after_uploads(monkeypatch)
+    with opened(folder, archive, shared=shared) as bank:
+        index = pay(bank)
+        backup._upload_all()
+        assert ends(archive) == [index]
         backup._close_all()
-        assert len(caplog.messages) == (when == "during the upload")
-        pay(bank), pay(bank)
+    assert (uploads, caplog.messages) == ([True], [])
+
+
+def test_exit_waits_only_once_for_a_dead_store(folder, archive, monkeypatch, caplog):
+    waits = []
+    with opened(folder, archive) as bank:
+        monkeypatch.setattr(Shipping, "finish", lambda *_: waits.append(False) or False)
+        pay(bank)
+        backup._upload_all()
+        assert caplog.text.count("lacks the newest writes") == 1
+        backup._close_all()
+    assert (waits, len(caplog.messages)) == ([False], 1)
+
+
+@pytest.mark.parametrize("late_writes", [0, 1, 2])
+def test_shared_bank_warns_once_of_writes_that_miss_the_second_upload(
+    late_writes, folder, archive, monkeypatch, caplog
+):
+    with opened(folder, archive, shared=True) as bank:
+        indexes = [pay(bank)]
+        after_uploads(monkeypatch, *[lambda: indexes.append(pay(bank))] * late_writes)
+        backup._close_all()
+        assert ends(archive) == [indexes[min(late_writes, 1)]]
+        assert len(caplog.messages) == (late_writes == 2)
+        pay(bank), pay(bank)  # as a later exit hook may
     (warning,) = caplog.messages
-    assert "the backup lacks this write" in warning
-    assert "close the bank before the program exits" in warning
-
-
-def test_late_write_that_another_process_ships_gets_no_warning(folder, archive, caplog):
-    with (
-        opened(folder, archive, shared=True, backup_interval_s=0.1),
-        opened(folder, archive, shared=True) as exiting,
-    ):
-        exiting._backup.close()
-        wait_shipped(archive, pay(exiting))
-    assert caplog.messages == []
+    assert "written after its last upload" in warning
 
 
 PAYING_THREADS = """
@@ -135,25 +160,44 @@ def pay():
     except BankError:
         pass
 
-bank = open_bank(sys.argv[1], backup=sys.argv[2])
+bank = open_bank(sys.argv[1], backup=sys.argv[2], shared={shared})
 for _ in range(3):
     threading.Thread(target=pay, daemon=True).start()
 time.sleep(0.2)
 """
-PAYING_HOOK = """
-import atexit, sys
+EXIT_HOOK = """
+import atexit, os, sys
 from bankd import open_bank
 
+def pay():
+    print(bank.transfer("ann", "bob", 1).index, flush=True)
+
 open_bank(":memory:").close()
-atexit.register(lambda: print(bank.transfer("ann", "bob", 1).index))
-bank = open_bank(sys.argv[1], backup=sys.argv[2])
+atexit.register({hook})
+bank = open_bank(sys.argv[1], backup=sys.argv[2], backup_interval_s=3600)
+bank.backup.wait()
+pay()
 """
+PROGRAMS = {
+    "daemon threads": PAYING_THREADS.format(shared=False),
+    "hook that pays": EXIT_HOOK.format(hook="pay"),
+    "hook that ends the process": EXIT_HOOK.format(hook="os._exit, 0"),
+}
 
 
-@pytest.mark.parametrize("program", [PAYING_THREADS, PAYING_HOOK], ids=["daemon threads", "exit hook"])
-def test_program_that_pays_while_it_exits_loses_no_acknowledged_write(program, folder, archive):
-    with open_bank(folder) as bank:
-        pay(bank)
-    ran = subprocess.run([sys.executable, "-c", program, folder, archive], capture_output=True, timeout=GIVE_UP_S)
-    assert (ran.returncode, ran.stderr) == (0, b"")
-    assert ends(archive) >= [max(map(int, ran.stdout.split()))]
+def run(program, folder, archive):
+    """Return the index of the last payment that was acknowledged to a program, and its stderr."""
+    command = [sys.executable, "-c", program, folder, archive]
+    ran = subprocess.run(command, capture_output=True, text=True, timeout=GIVE_UP_S, check=True)
+    return max(map(int, ran.stdout.split())), ran.stderr
+
+
+@pytest.mark.parametrize("name", PROGRAMS)
+def test_exit_loses_no_acknowledged_write(name, folder, archive):
+    index, stderr = run(PROGRAMS[name], folder, archive)
+    assert (ends(archive) >= [index], stderr) == (True, "")
+
+
+def test_exit_of_a_shared_bank_warns_of_paying_threads(folder, archive):
+    _, stderr = run(PAYING_THREADS.format(shared=True), folder, archive)
+    assert stderr.count("written after its last upload") == 1
