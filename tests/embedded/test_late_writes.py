@@ -13,6 +13,8 @@ from bankd.embedded import backup
 from bankd.embedded.shipping import Shipping
 from bankd.errors import Unavailable
 from bankd.server.node.replica_driver.loop import ReplicaLoop
+from bankd.shipper.threads import RunningShipper
+from bankd.storage.archive.folder_store import FolderStore
 from tests.embedded.helpers import free_address, opened
 from tests.shipper.harness import ends, pay
 from tests.waiting import GIVE_UP_S
@@ -111,6 +113,61 @@ def test_ctrl_c_between_the_uploads_warns_of_a_late_write(folder, archive, monke
     assert caplog.text.count("lacks the newest writes") == 1
 
 
+def in_second_upload(monkeypatch, step, action):
+    """Run `action` once, before a step of the second upload. The store is slow unless a closer waits for it."""
+    original, wait, calls = getattr(RunningShipper, step), RunningShipper.wait_for_store, []
+    create, is_awaited = FolderStore.create, threading.Event()
+
+    def create_if_awaited(*arguments, **options):
+        is_awaited.wait(0.5)
+        return create(*arguments, **options)
+
+    def wait_and_tell(*arguments):
+        is_awaited.set()
+        try:
+            return wait(*arguments)
+        finally:
+            is_awaited.clear()
+
+    def act_and_step(*arguments):
+        calls.append(step)
+        if len(calls) == 2:
+            action()
+        return wait_and_tell(*arguments) if original is wait else original(*arguments)
+
+    monkeypatch.setattr(FolderStore, "create", create_if_awaited)
+    monkeypatch.setattr(RunningShipper, "wait_for_store", wait_and_tell)
+    monkeypatch.setattr(RunningShipper, step, act_and_step)
+
+
+@pytest.mark.parametrize("step", ["finish", "wait_for_store"])
+def test_second_upload_goes_on_after_sigterm(step, folder, archive, monkeypatch, caplog):
+    with opened(folder, archive) as bank:
+        bank.backup.wait()
+        in_second_upload(monkeypatch, step, sys.exit)
+        backup._upload_all()
+        index = pay(bank)
+        with pytest.raises(SystemExit):
+            backup._close_all()
+        assert (ends(archive), caplog.messages) == ([index], [])
+
+
+@pytest.mark.parametrize("step", ["finish", "wait_for_store"])
+def test_another_closer_waits_for_the_second_upload(step, folder, archive, monkeypatch, caplog):
+    def close_in_another_thread():
+        thread.submit(backup._close_all).result()
+        archived.extend(ends(archive))
+
+    archived = []
+    with opened(folder, archive) as bank, ThreadPoolExecutor(1) as thread:
+        bank.backup.wait()
+        in_second_upload(monkeypatch, step, close_in_another_thread)
+        backup._upload_all()
+        index = pay(bank)
+        backup._close_all()
+    assert (archived, caplog.messages) == ([index], [])
+
+
 @pytest.mark.parametrize("shared", [False, True])
 def test_quiet_exit_needs_one_upload(shared, folder, archive, monkeypatch, caplog):
     uploads = after_uploads(monkeypatch)
@@ -146,6 +203,15 @@ def test_shared_bank_warns_once_of_writes_that_miss_the_second_upload(
         pay(bank), pay(bank)  # as a later exit hook may
     (warning,) = caplog.messages
     assert "written after its last upload" in warning
+
+
+def test_shared_bank_warns_again_after_it_was_opened_again(folder, archive, caplog):
+    bank = opened(folder, archive, shared=True)
+    for _ in range(2):
+        with bank:
+            backup._close_all()
+            pay(bank)
+    assert caplog.text.count("written after its last upload") == 2
 
 
 PAYING_THREADS = """

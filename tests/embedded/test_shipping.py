@@ -165,7 +165,7 @@ def announced(shipping):
 
 
 def finished(shipping):
-    shipping.finish(1)
+    shipping.finish(write_mark=0, timeout_s=1)
 
 
 RESTORED = [is_restored, is_prepared, has_lock]
