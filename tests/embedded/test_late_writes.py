@@ -205,6 +205,12 @@ def test_shared_bank_warns_once_of_writes_that_miss_the_second_upload(
     assert "written after its last upload" in warning
 
 
+def test_client_that_leaves_its_writes_to_another_shipper_closes_without_a_warning(folder, archive, caplog):
+    with opened(folder, archive, shared=True), opened(folder, archive, shared=True) as second:
+        index = pay(second)
+    assert (ends(archive), caplog.messages) == ([index], [])
+
+
 def test_shared_bank_warns_again_after_it_was_opened_again(folder, archive, caplog):
     bank = opened(folder, archive, shared=True)
     for _ in range(2):
@@ -215,7 +221,7 @@ def test_shared_bank_warns_again_after_it_was_opened_again(folder, archive, capl
 
 
 PAYING_THREADS = """
-import os, sys, threading, time
+import os, sys, threading
 from bankd import open_bank
 from bankd.errors import BankError
 
@@ -223,13 +229,15 @@ def pay():
     try:
         while True:
             os.write(1, b"%d\\n" % bank.transfer("ann", "bob", 1, force=True).index)
+            has_paid.set()
     except BankError:
         pass
 
 bank = open_bank(sys.argv[1], backup=sys.argv[2], shared={shared})
+has_paid = threading.Event()
 for _ in range(3):
     threading.Thread(target=pay, daemon=True).start()
-time.sleep(0.2)
+has_paid.wait()
 """
 EXIT_HOOK = """
 import atexit, os, sys
