@@ -35,6 +35,7 @@ class FolderStore:
     """
 
     lists_ranges = False  # A listing always scans the whole folder.
+    has_client = True  # It needs none.
 
     def __init__(self, root: Path, bank_folder: Path | None = None) -> None:
         self.location = str(root)

@@ -71,6 +71,10 @@ class S3Store:
         self._lock = Lock()
         self._closed = Event()
 
+    @property
+    def has_client(self) -> bool:
+        return self._client is not None
+
     def create(self, name: str, data: bytes) -> bool:
         return self._request(partial(self._put, name, _Upload(data), IfNoneMatch="*"))
 

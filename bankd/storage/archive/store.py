@@ -40,6 +40,10 @@ class Store(Protocol):
     location: str  # for messages; it has no secret
     lists_ranges: bool  # whether `listing` can seek to `after`, instead of scanning the whole folder
 
+    @property
+    def has_client(self) -> bool:
+        """Whether the first request has built what it needs to reach the store."""
+
     def create(self, name: str, data: bytes) -> bool:
         """Store an object durably, unless one has this name. Return whether it was stored."""
 
