@@ -392,7 +392,8 @@ class Shipper:
             summary = yield from self._catalog.summary(shipment.timeline, first)
         except ArchiveDamaged:
             return None
-        return summary if shipment.buffer.digest_at(summary.end.index) == summary.end.digest else None
+        is_ours = not summary.is_seal and shipment.buffer.digest_at(summary.end.index) == summary.end.digest
+        return summary if is_ours else None
 
     def _renew(self, shipment: Shipment) -> Work[None]:
         current = Current(

@@ -300,9 +300,12 @@ class Catalog:
         #
         # For the base, and for a damaged log object, only the index in the object's name is known here. Such a point
         # has UNKNOWN_DIGEST, and no times.
-        stored = [Point(last_object, UNKNOWN_DIGEST) if summary is None else summary.end]
+        is_sealed = summary is not None and summary.is_seal
+        stored = [Point(last_object, UNKNOWN_DIGEST) if summary is None else summary.end_of_bank]
         stored += [] if origin is None else [origin.start]
         claimed = [Point(index, UNKNOWN_DIGEST) for index in bases[-1:]] + ([] if current is None else [current.end])
+        if is_sealed:  # An older release takes the seal for a no-op of its own bank, and may claim the state after it.
+            claimed = [point for point in claimed if point.index != last_object]
         stored_end = max(stored, key=_point_order)
         end = max(stored + claimed, key=_point_order)
         if end.digest == UNKNOWN_DIGEST:
@@ -316,7 +319,9 @@ class Catalog:
         if current is not None and current.base > max(bases, default=0):
             damages.append(str(objects.missing(objects.base_name(number, current.base))))
         serial = None if summary is None else summary.serial
-        return Timeline(number, origin, current, tuple(bases), start, end, last_object, tuple(damages), serial)
+        return Timeline(
+            number, origin, current, tuple(bases), start, end, last_object, tuple(damages), serial, is_sealed=is_sealed
+        )
 
     def _reconstruct_end(
         self, number: int, current: Current | None, start: Point | None, end: Point, known: list[Point]
