@@ -130,6 +130,7 @@ HINTS_BY_REASON: Final[Mapping[str, str]] = {
     "CLUSTER_VERSION_TOO_LOW": "leave it out, or have an operator upgrade the cluster",
     "DISK_FULL": "nothing was changed; free disk space on that node, or make another node the leader: bankctl cluster transfer-leader",  # noqa: E501
     "FOLDER_IS_SHARED": "nothing was changed",
+    "FOLDER_WAITS_FOR_BACKUP": "nothing was changed",
     "FORMER_MEMBER": "stop the node, empty its data directory, and start it again",
     "HISTORY_DAMAGED": "nothing was changed; try again, or see bankctl cluster health: it names the file, to copy from a backup if no node has it",  # noqa: E501
     "LEADERSHIP_NOT_MOVED": "nothing was changed; bankctl cluster status shows which nodes can lead",

@@ -1,8 +1,8 @@
 """Offer `bank.backup`: wait until writes are in the continuous backup, and ask how the backup is doing.
 
-Only an *embedded* bank has this feature: a bank that runs in the application's own process (`bankd.embedded`). Its
-*shipper* copies the log in the background to the *archive*, which is the backup's storage. The classes here only
-forward calls to the `LocalBackup` that the embedded bank supplies.
+A *shipper* copies the bank's log to the *archive*, which is the backup's storage. An embedded bank (`bankd.embedded`)
+has its shipper in this process, and supplies a `LocalBackup`, to which the classes here forward. A cluster's shipper
+runs elsewhere, so its client waits at the leader (server/node/admission/backup_gate.py).
 """
 
 import time
@@ -12,9 +12,15 @@ from typing import Protocol
 
 import attrs
 
+from bankd.base.system.signal_errors import raise_if_from_signal_handler
+from bankd.client.core import cluster_calls
+from bankd.client.drivers.base import Driver
+from bankd.client.operations import run
+from bankd.client.toolkit.blocking import run_blocking
 from bankd.client.toolkit.options import ClientOptions
-from bankd.errors import NoBackup
+from bankd.errors import TRY_LATER, ArchiveForked, BackupBehind, BankError, BankReplaced, NoBackup
 from bankd.values.json_result import Json, fields_json, json_result
+from bankd.wire.methods import Feature
 
 
 @json_result
@@ -44,7 +50,8 @@ class LocalBackup(Protocol):
 class _BackupCalls:
     """The base of `SyncBackup` and `Backup`. `local` is None unless the bank was opened with `backup=`."""
 
-    def __init__(self, options: ClientOptions, local: LocalBackup | None = None) -> None:
+    def __init__(self, driver: Driver, options: ClientOptions, local: LocalBackup | None = None) -> None:
+        self._driver = driver
         self._options = options
         self._local = local
 
@@ -56,14 +63,39 @@ class _BackupCalls:
             )
         return self._local
 
+    async def _wait_at_leader(self, timeout_s: float | None) -> None:
+        try:
+            await run(self, cluster_calls.wait_for_backup(), timeout_s)
+        except BankError as error:
+            raise_if_from_signal_handler(error)
+            raise self._error_of_wait(error) from None
+
+    def _error_of_wait(self, error: BankError) -> Exception:
+        """Translate the leader's refusal, or the client's own error, to what the wait of an embedded bank raises."""
+        known = self._options.known
+        is_closed = error.reason == "CLIENT_CLOSED"
+        lacks_setting = (known.has_reached_node or is_closed) and not known.has_seen(Feature.BACKED_UP)
+        if lacks_setting or error.reason in (NoBackup.reason, "METHOD_UNKNOWN"):
+            return NoBackup(
+                "this server does not say that it has a backup (run `bankctl backup run` beside it, and set "
+                "cluster.backed_up = true on every node, which needs a release after 0.11)"
+            )
+        for conflict in (ArchiveForked, BankReplaced):
+            if error.reason == conflict.reason:
+                return conflict(str(error))
+        if isinstance(error, TRY_LATER) and not is_closed:
+            return BackupBehind(f"the newest writes are not known to be in the backup, and were not undone: {error}")
+        return error
+
     def _pauses(self, timeout_s: float | None) -> closing[Generator[float, None, None]]:
         return closing(self._local_or_raise().pauses_until_stored(self._options.limit_s(timeout_s)))
 
 
 class SyncBackup(_BackupCalls):
-    """The continuous backup of an embedded bank, which a client offers as its `backup` attribute.
+    """The continuous backup of a bank, which a client offers as its `backup` attribute.
 
-    Both methods raise `NoBackup` unless the bank was opened with `backup=`, and `Unavailable` if it is closed.
+    Both methods work for a folder that was opened with `backup=`, and `wait` also for a cluster with the setting
+    `cluster.backed_up`. Otherwise they raise `NoBackup`. They raise `Unavailable` if the client is closed.
     """
 
     def wait(self, timeout_s: float | None = None) -> None:
@@ -73,6 +105,8 @@ class SyncBackup(_BackupCalls):
         and concurrent calls share one upload. If several processes share the bank's folder, it works in each process,
         and covers the writes of all of them. An error undoes no write, and you may call `wait` again.
 
+        In a cluster with several shippers, the writes are in the archive of the first one that confirms them.
+
         Args:
           timeout_s: how long to wait. The default is the client's `timeout_s`.
 
@@ -81,12 +115,15 @@ class SyncBackup(_BackupCalls):
           ArchiveForked: another bank ships to the archive, so a restore may give that bank's history.
           BankReplaced: another bank has taken this one's place, for example by a restore or by `bankctl backup keep`.
         """
+        if self._options.local_node is None:
+            run_blocking(self._wait_at_leader(timeout_s))
+            return
         with self._pauses(timeout_s) as pauses:
             for pause_s in pauses:
                 time.sleep(pause_s)
 
     def status(self) -> BackupStatus:
-        """Return how the backup is doing. This sends no request, so a health route can call it."""
+        """Return how the backup of an embedded bank is doing. This sends no request, so a health route can call it."""
         return self._local_or_raise().status()
 
 
@@ -96,6 +133,9 @@ class Backup(_BackupCalls):
     async def wait(self, timeout_s: float | None = None) -> None:
         import anyio  # A blocking program loads no anyio.
 
+        if self._options.local_node is None:
+            await self._wait_at_leader(timeout_s)
+            return
         with self._pauses(timeout_s) as pauses:
             for pause_s in pauses:
                 await anyio.sleep(pause_s)

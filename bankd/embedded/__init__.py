@@ -74,6 +74,7 @@ def open_bank(
     create: bool = True,
     backup: FilePath | None = None,
     backup_interval_s: float | None = None,
+    backup_wait: bool | None = None,
     **options: Unpack[Options],
 ) -> SyncBankClient:
     """Open a bank, and return a blocking client of it. Use it in a `with` block, or call `close`.
@@ -101,9 +102,13 @@ def open_bank(
       create: whether a missing or empty folder becomes a new bank. Pass False in production, so that a wrong path or a
         volume that is not mounted is an error. A URL never makes a bank.
       backup: a folder on another disk, or a URL such as "s3://acme/bank". Each write is copied there about a second
-        after it was acknowledged, and `bankd restore` brings the bank back as of any moment. No write waits for this,
-        but `bank.backup.wait` does. While the backup has a problem, the logger "bankd.backup" warns.
+        after it was acknowledged, and `bankd restore` brings the bank back as of any moment. While the backup has a
+        problem, the logger "bankd.backup" warns.
       backup_interval_s: the seconds between two copies, from 0.1 to 3,600. The default is 1.
+      backup_wait: whether the bank answers only with what the backup has, so that an acknowledged write outlives the
+        disk. Each write then waits for three requests to the store, and fails while the store is down. The folder
+        remembers True until you pass False, which needs no `backup`. A restored folder does not, so always pass it.
+        Opening waits up to 60 seconds for the first snapshot of a restored bank.
       options: the arguments of `SyncBankClient`, such as `timeout_s`. `cluster` also gives a new bank its name.
 
     Raises:
@@ -115,15 +120,17 @@ def open_bank(
         archive holds another bank, which may be the one whose folder was lost. A bank that has shipped there before
         opens, and warns.
       BankReplaced: the folder is out of date, as after a move or a restore. From then on it takes no writes.
-        It still opens without `backup`, for reads.
+        It still opens without `backup` and with `backup_wait=False`, for reads.
+      BankError: with `backup_wait`, a process of an older release runs the shared folder (`PROGRAM_TOO_OLD`).
       ArchiveUnreachable: the bank is empty, and the store does not say whether it holds one.
       NodeError: the bank cannot start for another reason, which the message explains.
     """
     hide_token_in(options)
-    _check_backup(where, backup, backup_interval_s)
+    _check_backup(where, backup, backup_interval_s, backup_wait)
     if is_url(where, listen, settings):
         return SyncBankClient.from_url(os.fspath(where), **options)
     node = _node_for(where, listen, settings, shared, create, options)
+    node.backup_wait = backup_wait
     return SyncEmbeddedBank(node, _backup_for(node, where, backup, backup_interval_s), **options).__enter__()
 
 
@@ -136,6 +143,7 @@ def open_bank_async(
     create: bool = True,
     backup: FilePath | None = None,
     backup_interval_s: float | None = None,
+    backup_wait: bool | None = None,
     **options: Unpack[AsyncOptions],
 ) -> "BankClient":
     """Return an async client of a bank, for trio and asyncio.
@@ -147,10 +155,11 @@ def open_bank_async(
     from bankd.client.aio import BankClient  # Imported here, so a blocking program loads no anyio or asyncio.
     from bankd.embedded.aio import EmbeddedBank
 
-    _check_backup(where, backup, backup_interval_s)
+    _check_backup(where, backup, backup_interval_s, backup_wait)
     if is_url(where, listen, settings):
         return BankClient.from_url(os.fspath(where), **options)
     node = _node_for(where, listen, settings, shared, create, options)
+    node.backup_wait = backup_wait
     return EmbeddedBank(node, _backup_for(node, where, backup, backup_interval_s), **options)
 
 
@@ -281,8 +290,17 @@ def _node_for(
     return make_node(where, listen=listen, settings=settings, cluster=cluster, create=create)
 
 
-def _check_backup(where: FilePath, backup: FilePath | None, interval_s: float | None) -> None:
+def _check_backup(where: FilePath, backup: FilePath | None, interval_s: float | None, wait: bool | None) -> None:
+    if not isinstance(wait, bool | None):  # A text from the environment, such as "false", would count as true.
+        raise ValueError(f"backup_wait must be True, False or None, not {wait!r}")
+    if wait and is_url(where):
+        raise ValueError(
+            "backup_wait is for a folder, and a URL names a server (set cluster.backed_up there, and call "
+            "bank.backup.wait)"
+        )
     if backup is None:
+        if wait:
+            raise ValueError("backup_wait is given without backup (add backup=, or leave both out)")
         if interval_s is not None:
             raise ValueError("backup_interval_s is given without backup (add backup=, or leave both out)")
     elif is_url(where):

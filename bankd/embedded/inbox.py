@@ -148,7 +148,8 @@ class Inbox:
         if node.calls_under_way or (thread != get_ident() and real_monotonic() < busy_until_s):
             return None
         balance = node.replica.ledger.peek_balance(AccountId(account), self._clock_ns())
-        return balance if node.loop.is_running else None
+        # The gate is asked afterwards, so that it knows of every write that the balance shows.
+        return balance if node.loop.is_running and node.backup_gate.may_show_all else None
 
     # The node's thread
 

@@ -22,6 +22,7 @@ from bankd.embedded.run import CLOSED, Run
 from bankd.errors import ConfigInvalid, Unavailable
 from bankd.server.node.folder import find_identity, folder_config
 from bankd.server.node.replica_driver.node import Node
+from bankd.storage.files import wait_note
 from bankd.storage.files.identity import Identity
 from bankd.wire.methods import WRITES, Method
 
@@ -44,6 +45,7 @@ class ManagedNode(Protocol):
 
     address: str
     clock_ns: Callable[[], int]
+    backup_wait: bool | None = None  # the argument of `open_bank`, set before the first client is made
     wants_inbox: bool = False  # A blocking client sets this before it opens the node.
     inbox: Inbox | None = None  # an in-process queue for calls that is faster than a socket, if the node has one
     on_write: Callable[[], None] | None = None  # called when a client in this process receives the response to a write
@@ -110,6 +112,7 @@ class EmbeddedNode(ManagedNode):
         self.clock_ns = clock_ns
         self._new_run = partial(Run, config, folder, listens=bool(listen), clock_ns=clock_ns)
         self._new_disk = disk
+        self._folder = folder
         self._listens = bool(listen)
         self._run: Run | None = None
 
@@ -124,6 +127,8 @@ class EmbeddedNode(ManagedNode):
         assert self._run is not None, "`start` comes first"
         self._run.wait_ready()
         self._may_create = False
+        if self.backup_wait is False and self._folder is not None:
+            wait_note.delete(self._folder)
 
     def stop(self) -> Run | None:
         if (run := self._run) is not None:

@@ -52,11 +52,12 @@ from bankd.errors import (
     Refusal,
     Unavailable,
 )
+from bankd.storage.files import wait_note
 from bankd.storage.files.file_names import LOCK, SOCKET
 from bankd.storage.files.identity import Identity
 from bankd.wire.client_codec import index_of_write
-from bankd.wire.hello import Hello
-from bankd.wire.methods import WRITES, Method
+from bankd.wire.hello import PROGRAM_TOO_OLD, Hello
+from bankd.wire.methods import WRITES, Feature, Method
 
 OPEN_POLL_S: Final = 0.05  # the pause between two attempts of `open`
 # For this long after a start has failed, calls get its error. A start that reads a large bank is too costly to repeat.
@@ -188,6 +189,8 @@ class SharedNode(ManagedNode):
                 if real_monotonic() >= give_up_at:
                     raise
                 time.sleep(OPEN_POLL_S)
+        if self.backup_wait is False:
+            wait_note.delete(self._folder)
 
     def _has_host(self) -> bool:
         """Return whether a process listens in the folder. Raises NodeError if its socket takes no connection."""
@@ -247,7 +250,10 @@ class SharedNode(ManagedNode):
             return self._take_over(bank).listener.connect()
 
     def check_host(self, hello: Hello) -> None:
-        """Raise HandshakeRefused unless the host runs the bank that was opened, with all acknowledged writes."""
+        """Raise HandshakeRefused unless the host runs the bank that was opened, with all acknowledged writes.
+
+        If this process has asked for `backup_wait`, the host must grant that, too.
+        """
         bank = self._bank
         if not isinstance(bank, KnownBank):
             raise HandshakeRefused(CLOSED)
@@ -258,6 +264,12 @@ class SharedNode(ManagedNode):
         if bank.acknowledged.is_lost:
             self._stop_hosting()  # Otherwise this process would keep the older bank running, and the folder locked.
             raise HandshakeRefused(_not_retryable(bank_is_older(self._folder)))
+        if self.backup_wait and not hello.features & Feature.BACKUP_WAIT:
+            message = (
+                f"{self.host}, runs {hello.software}, which would answer before the backup has a write; nothing was "
+                "sent (backup_wait=True needs a newer release in each process that opens the folder: stop that process)"
+            )
+            raise HandshakeRefused(Refusal(Code.FAILED_PRECONDITION, PROGRAM_TOO_OLD, message))
 
     def note_answer(self, method: Method, body: bytes) -> None:
         bank = self._bank

@@ -8,6 +8,7 @@
 | `joining` | continues the bank's timeline, or begins a new one |
 | `shipment`, `buffer` | hold the state of a timeline, and the entries between reading and storing them |
 | `notes`, `folder_notes` | what a shipper remembers, and the files in which a bank's folder keeps that |
+| `waiters` | serves the calls that wait for the backup in a node |
 | `source`, `nodes` | what a shipper needs from the bank, and how it gets that from the nodes |
 | `threads`, `health` | run the core, and say what is wrong |
 | `metrics` | serves its figures to Prometheus |

@@ -92,6 +92,7 @@ class ArchiveComparison:
     archive: str  # its path or URL
     folder: str  # of the bank; empty for a server
     restored_from: Timeline | None  # the source of `restore_note`, if it was read; only `is_archived` uses this
+    has_backup_wait: bool = False  # The bank answers only with what the archive has, and never makes a fork.
 
     # The verdict, and its facts
 
@@ -105,7 +106,7 @@ class ArchiveComparison:
 
     @property
     def may_open(self) -> bool:
-        is_new_rewind = self._is_unshipped_rewind and not self.is_overruled_rewind
+        is_new_rewind = self._is_unshipped_rewind and not self.is_overruled_rewind and not self.has_backup_wait
         is_taken_over = self.successor is not None
         return verdict_allows_opening(self.verdict, is_taken_over=is_taken_over, is_new_rewind=is_new_rewind)
 
@@ -297,6 +298,11 @@ class ArchiveComparison:
         """The bank's own timeline, or the one that was its own until a copy continued it."""
         return self.own or self._noted_timeline
 
+    @property
+    def open_own(self) -> Timeline | None:
+        """The bank's own timeline, unless a seal has ended it. The bank's next entries then need a new timeline."""
+        return None if self.own is None or self.own.is_sealed else self.own
+
     def _fits(self, timeline: Timeline) -> bool:
         """Return whether the bank may have had the state at a timeline's end. The first case that applies decides.
 
@@ -419,7 +425,7 @@ class ArchiveComparison:
     @cached_property
     def reports(self) -> frozenset[Fork]:
         """The pairs that FORKS must contain before this bank appends to its timeline: one for each later rival."""
-        own = self.own
+        own = self.open_own
         if own is None or own.is_replaced:
             return frozenset()
         later = [timeline for timeline in self.timelines if timeline.number > own.number and timeline.may_be_the_bank]
@@ -430,7 +436,7 @@ class ArchiveComparison:
         """The heads once this bank has shipped all that it has to its own timeline."""
         marks = attrs.evolve(self.marks, forks=self.marks.forks | self.reports)
         grown = [
-            attrs.evolve(timeline, marks=marks, end=self.now if timeline is self.own else timeline.end)
+            attrs.evolve(timeline, marks=marks, end=self.now if timeline is self.open_own else timeline.end)
             for timeline in self.timelines
         ]
         return heads_among(grown)
@@ -438,7 +444,7 @@ class ArchiveComparison:
     @property
     def is_forked(self) -> bool:
         """Whether the archive has a fork once this bank has shipped, to its own timeline or to a new one."""
-        return len(self.heads_after) > 1 or (self.own is None and self.verdict is Verdict.DIVERGED)
+        return len(self.heads_after) > 1 or (self.open_own is None and self.verdict is Verdict.DIVERGED)
 
     @property
     def is_dormant(self) -> bool:
@@ -498,6 +504,10 @@ class ArchiveComparison:
         return any(
             noted_end.timeline == source.number and noted_end.index <= source.end.index for noted_end in restore.ends
         )
+
+    def without_unshipped_writes(self) -> "ArchiveComparison":
+        """Return the comparison as it would be if the bank had stopped at its last shipped write."""
+        return attrs.evolve(self, now=self._newest_archived or self.now)
 
     def with_forks(self, pairs: frozenset[Fork]) -> "ArchiveComparison":
         marks = attrs.evolve(self.marks, forks=pairs)

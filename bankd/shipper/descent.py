@@ -9,6 +9,10 @@ timeline has an ORIGIN object, which records its first state, and where the earl
 A prune never deletes an ORIGIN, so the ancestry of the timelines can still be traced. A timeline is an *heir* of the
 folder if it began with the folder's last write, or with all writes of an earlier heir. The folder's writes are safe if
 an heir is a head that can be restored.
+
+That proof fails if the folder's last write lies in the middle of a timeline, or in one that never got a base. Both are
+common when instances overlap. With `backup_wait` the proof is not needed: the archive had each write before a client
+learned of it, so it is enough that the archive shows no loss.
 """
 
 from collections.abc import Collection
@@ -23,11 +27,20 @@ from bankd.storage.archive.together import together
 from bankd.storage.replica.jobs import Work
 
 
-def can_restore(catalog: Catalog, comparison: ArchiveComparison) -> Work[bool]:
-    """Return whether a new restore may replace a folder that was not allowed to open (`BankReplaced.can_restore`)."""
+def can_restore(catalog: Catalog, comparison: ArchiveComparison, *, has_no_early_answer: bool) -> Work[bool]:
+    """Return whether a new restore may replace a folder that was not allowed to open (`BankReplaced.can_restore`).
+
+    `has_no_early_answer` says that the folder has told no client of a write before the archive had it (`Notes`).
+    """
+    if has_no_early_answer:  # An unshipped write that no client has been told of is no reason to keep the folder.
+        comparison = comparison.without_unshipped_writes()
     if not comparison.may_give_way:  # For example, the folder has a write that it has never shipped.
         return False
     if comparison.is_archived:
+        return True
+    restore = comparison.restore_note
+    has_only_restored_writes = restore is not None and restore.last_write == comparison.now.last_write
+    if comparison.has_backup_wait and (has_no_early_answer or has_only_restored_writes) and _is_intact(comparison):
         return True
     first = 1 if comparison.left_at is None else comparison.left_at.timeline  # where the folder last shipped
     numbers = range(first, comparison.next_number)
@@ -40,6 +53,20 @@ def can_restore(catalog: Catalog, comparison: ArchiveComparison) -> Work[bool]:
             heirs.add(number)
     # A timeline has a `start` only if it has an intact snapshot to restore from.
     return any(head.number in heirs and head.start and not head.damages for head in comparison.heads)
+
+
+def _is_intact(comparison: ArchiveComparison) -> bool:
+    """Return whether no head is damaged, and the timelines reach as far as the folder has seen them reach."""
+    restore, left_at = comparison.restore_note, comparison.left_at
+    seen_ends = {end.timeline: end.index for end in (() if restore is None else restore.ends)}
+    if left_at is not None:
+        seen_ends[left_at.timeline] = left_at.end.index
+    has_lost_timeline = max(seen_ends, default=0) >= comparison.next_number
+    # A prune deletes the bases of a timeline before its log.
+    has_lost_log = any(
+        one.has_had_base and one.end.index < seen_ends.get(one.number, 0) for one in comparison.timelines
+    )
+    return not (has_lost_timeline or has_lost_log or any(head.damages for head in comparison.heads))
 
 
 def _origin(catalog: Catalog, number: int) -> Work[Origin | None]:

@@ -92,6 +92,7 @@ def compare(source: LogSource, catalog: Catalog, notes: Notes, last_seen: Point 
         archive=catalog.store.location,
         folder=notes.site.folder,
         restored_from=restored_from,
+        has_backup_wait=notes.has_backup_wait(),
     )
 
 

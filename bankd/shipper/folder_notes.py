@@ -25,6 +25,7 @@ from bankd.shipper.notes import Notes, Position, Progress, RestoreNote
 from bankd.storage.archive import objects
 from bankd.storage.archive.objects import Framed, Point, Site
 from bankd.storage.files import shipper_files as files
+from bankd.storage.files import wait_note
 from bankd.storage.files.file_names import RESTORE_TIME, SHIPPER
 from bankd.storage.files.framed_file import framed_bytes
 from bankd.storage.files.replaced_note import Replacement, read_replacement, write_replacement
@@ -60,11 +61,13 @@ class ProcessNotes(Notes):
 class FolderNotes(ProcessNotes):
     """A shipper's notes on an archive, kept in the bank's folder.
 
-    `location` is the archive's path or URL. No file is made before the first note.
+    `location` is the archive's path or URL. `backup_wait` says that this process has asked for that mode, which then
+    applies even if the folder does not remember it. No file is made before the first note.
     """
 
-    def __init__(self, location: str, folder: Path) -> None:
+    def __init__(self, location: str, folder: Path, *, backup_wait: bool = False) -> None:
         super().__init__(location, folder)
+        self._backup_wait = backup_wait
         self.lock_path = folder / _file_name(location)
         self.run_path = self.lock_path.with_suffix(".run")
         self._folder = folder
@@ -151,6 +154,12 @@ class FolderNotes(ProcessNotes):
                 # any write. `seen_ns` is the time up to which the bank is allowed to lack archived writes. So set it to
                 # the time of the restored state, which excuses no later write.
                 self.restored_point = attrs.evolve(restore.start, seen_ns=restore.start.time_ns)
+
+    def has_backup_wait(self) -> bool:
+        return self._backup_wait or wait_note.exists(self._folder)
+
+    def has_no_early_answer(self) -> bool:
+        return bool(wait_note.read_clean_start(self._folder))
 
     def is_running(self) -> bool:
         return files.is_locked(self.run_path)

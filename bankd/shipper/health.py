@@ -66,6 +66,22 @@ class Health:
         problem = self._why_behind() if error is None else describe(error)
         return Progress(self._core.covered, problem, self._clocks.wall_ns(), self._core.lost_ns)
 
+    def problem(self) -> tuple[str, str]:
+        """Return the reason and the likely cause if the archive lacks the newest writes, for a caller that waits."""
+        error = self._core.joiner.conflict or self.failure
+        reason = error.reason if isinstance(error, NodeError) else ""
+        return reason, self.why_late() if error is None else describe(error)
+
+    def why_late(self) -> str:
+        """Return the likely reason why the archive lacks the newest writes, for a message."""
+        failure = self.failure
+        shipment = self._core.shipment
+        if failure is not None:
+            return describe(failure)
+        if shipment is not None and not shipment.base:
+            return f"the base of a new timeline is still on its way to {self._location}"
+        return f"{self._location} is slow, or does not answer"
+
     def _why_behind(self) -> str | None:
         """Say why the backup is behind, or return None if it is not."""
         now_s = self._clocks.monotonic_s()

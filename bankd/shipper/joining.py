@@ -18,6 +18,9 @@ A `comparison` holds the facts about the bank and its archive (comparison.py), a
 the bank may continue, if any. A method that returns `Work` is a generator, which yields each step of I/O to its caller.
 
 Invariant: a shipper that has seen a later timeline records that in FORKS before it appends to its own.
+
+Invariant: a bank with `backup_wait` begins a timeline only after it has sealed those that it takes over from, and no
+shipper appends to a sealed timeline. So of two such banks, a conditional put always decides which one goes on.
 """
 
 from collections.abc import Callable
@@ -119,7 +122,8 @@ class Joiner:
         if replacement is not None:
             self.conflict = error_of(replacement, comparison)
             error = error_of(replacement, comparison)
-            error.can_restore = yield from can_restore(self._catalog, comparison)
+            is_clean = self._notes.has_no_early_answer()
+            error.can_restore = yield from can_restore(self._catalog, comparison, has_no_early_answer=is_clean)
             raise error
         self.conflict = conflict_of(comparison)
         self.is_opening = False
@@ -138,8 +142,8 @@ class Joiner:
             return None
         notes = self._notes
         noted = self._notes.replacement()
-        is_running = not self.is_opening or notes.is_running()
-        refusal = refusal_while_running(comparison) if is_running else refusal_at_opening(comparison)
+        is_lenient = not comparison.has_backup_wait and (not self.is_opening or notes.is_running())
+        refusal = refusal_while_running(comparison) if is_lenient else refusal_at_opening(comparison)
         if refusal is None and noted is not None and not is_lifted(noted, comparison):
             refusal = noted
         if refusal != noted:
@@ -207,15 +211,16 @@ class Joiner:
     def join(self, comparison: ArchiveComparison) -> Work[Timeline | None]:
         """Return the timeline to continue, which may be new, or None if it is too early to say.
 
-        The bank continues its own timeline if that is undamaged, and a node still has the entries after its end. If the
-        nodes have dropped those, another shipper gets PATIENCE_S to store them. Otherwise a new timeline begins.
+        The bank continues its own timeline if that is neither damaged nor sealed, and a node still has the entries
+        after its end. If the nodes have dropped those, another shipper gets PATIENCE_S to store them. Otherwise a new
+        timeline begins.
 
         Raises BankReplaced if this bank has been replaced, and cannot continue its own timeline.
         """
         yield from self._probe_once()
         own = comparison.own
         is_damaged = self._must_repair or comparison.has_lost_objects or self._has_damage(comparison)
-        if own is not None and not is_damaged:
+        if own is not None and not own.is_sealed and not is_damaged:
             if comparison.relations[own.number] is Relation.CONTINUES:
                 yield from self._accept(comparison)
                 return own
@@ -230,6 +235,8 @@ class Joiner:
         if isinstance(conflict, BankReplaced) and not is_asked_for:
             raise conflict  # A new timeline would compete with the bank that has replaced this one.
         comparison = yield from self._accept(comparison)
+        if comparison.has_backup_wait and not (yield from self._seal_predecessors(comparison)):
+            return None
         return (yield from self._begin(comparison, _reason(comparison, is_damaged)))
 
     def _has_damage(self, comparison: ArchiveComparison) -> bool:
@@ -246,6 +253,25 @@ class Joiner:
             since_s = now_s
             self._stalled = timeline.end.index, since_s
         return now_s < since_s + PATIENCE_S
+
+    def _seal_predecessors(self, comparison: ArchiveComparison) -> Work[bool]:
+        """End the timelines that a new one takes over from. Return False if one has changed since the comparison.
+
+        Their bank may still be running, or a put of a killed process may be on its way. If such a write arrived after
+        this bank's first one, the archive would have a fork.
+        """
+        predecessors = _predecessors(comparison)
+        if not all((yield from together(*[self._seal(one) for one in predecessors if not one.is_sealed]))):
+            return False
+        # This bank lacks the writes of a timeline that it passes over. The other bank may have stored its first base
+        # just before the seal, and confirmed those writes. After the seal, it can confirm nothing.
+        passed_over = filter(comparison.passes_over, predecessors)
+        return not any((yield from together(*map(self._has_base, passed_over))))
+
+    def _seal(self, timeline: Timeline) -> Work[bool]:
+        serial = timeline.last_serial + 1 if timeline.last_serial else timeline.next_object  # as for any log object
+        seal = objects.encode_seal(timeline.end, max(timeline.bases, default=0), serial)
+        return self._catalog.create(objects.log_name(timeline.number, timeline.next_object), seal)
 
     def _begin(self, comparison: ArchiveComparison, reason: str) -> Work[Timeline | None]:
         """Create the next timeline. Return None if another shipper wins the race, so that the next round retries."""
@@ -327,7 +353,7 @@ class Joiner:
             checks.append(self._have_marks_changed(joined))
         if is_thorough:
             others = [one for one in joined.timelines if one.number != timeline and one.may_be_the_bank]
-            checks += [catalog.has(objects.log_name(one.number, one.end.index + 1)) for one in others]
+            checks += [catalog.has(objects.log_name(one.number, one.next_object)) for one in others]
             checks += [self._has_base(one) for one in others if not one.has_had_base and one.last_object]
         return any((yield from together(*checks)))
 
@@ -346,13 +372,27 @@ class Joiner:
     def review(self, timeline: int) -> Work[bool]:
         """Compare the bank with the archive again, and return whether this timeline is still its own."""
         comparison = yield from self._compare()
-        if comparison.own is None or comparison.own.number != timeline or self._has_damage(comparison):
+        own = comparison.open_own
+        if own is None or own.number != timeline or self._has_damage(comparison):
             return False
         if self.stays_dormant(comparison):
             return False
-        yield from self._update_refusal(comparison)
+        refusal = yield from self._update_refusal(comparison)
+        if refusal is not None and comparison.has_backup_wait:  # Its unshipped writes would only make a fork.
+            return False
         yield from self._accept(comparison)
         return True
+
+
+def _predecessors(comparison: ArchiveComparison) -> list[Timeline]:
+    """Return the timelines that a bank with `backup_wait` seals before it begins a new one.
+
+    These are its own timeline and the heads, also those that it passes over. The end of a damaged timeline is not
+    known, and a head that the bank forks from goes on beside it, so these two get no seal.
+    """
+    rivals = list(filter(comparison.forks_from, comparison.heads))
+    ending = [comparison.own, *comparison.heads, *heads(comparison.timelines)]
+    return [one for one in comparison.timelines if one in ending and one not in rivals and not one.damages]
 
 
 def _earlier_ends(comparison: ArchiveComparison) -> tuple[Earlier, ...]:
@@ -365,7 +405,10 @@ def _earlier_ends(comparison: ArchiveComparison) -> tuple[Earlier, ...]:
     inherited = () if previous is None else previous.earlier
     ends = {one.timeline: attrs.evolve(one, differs=False, is_inherited=True) for one in inherited}
     for timeline in comparison.timelines:
-        if comparison.passes_over(timeline):  # This bank was just restored, and the timeline had no base for that.
+        # This bank was just restored, and the timeline had no base for that. If this bank has sealed it, its writes
+        # can never be confirmed. They are given up, and a base that arrives late must not make a fork.
+        is_given_up = comparison.has_backup_wait and timeline in _predecessors(comparison)
+        if comparison.passes_over(timeline) and not is_given_up:
             ends[timeline.number] = _before_writes_of(timeline, comparison)
             continue
         number = timeline.number

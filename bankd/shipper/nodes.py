@@ -12,14 +12,21 @@ from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar
 
-from bankd.client import SyncBankClient
+from bankd.client import ChangesPage, SyncBankClient
 from bankd.client.toolkit.options import ONE_TRY
-from bankd.client.toolkit.reads import NodeReader, download_snapshot, known_endpoints, read_log
+from bankd.client.toolkit.reads import (
+    NodeReader,
+    confirm_backup,
+    download_snapshot,
+    known_endpoints,
+    may_wait_for_backup,
+    read_log,
+)
 from bankd.core.ledger.digest import stamp_hash
 from bankd.core.ledger.queries import LogPage
 from bankd.core.ledger.spilled import HistoryFile
 from bankd.core.replica.refusals import HISTORY_DAMAGED
-from bankd.errors import BankError, Code, Refusal, SnapshotNotFound
+from bankd.errors import BankError, Code, NoBackup, Refusal, SnapshotNotFound
 from bankd.shipper.source import State
 from bankd.status import SnapshotTaken
 from bankd.storage.files.damage import SnapshotDamaged, damaged
@@ -27,7 +34,8 @@ from bankd.storage.history.format import content_hash, file_name
 from bankd.storage.replica.backup_folder import FIRST_PART, Fetch
 from bankd.storage.snapshots.format import SnapshotHeader, decode_header
 from bankd.storage.snapshots.reader import check_bytes
-from bankd.types import LINEARIZABLE, LegKind
+from bankd.types import LINEARIZABLE, LegKind, ReadMode, Stale
+from bankd.wire.operator_calls import ConfirmBackup
 
 T = TypeVar("T")
 
@@ -36,6 +44,7 @@ READ_S_MAX: Final = 8.0  # If no node answers, the time doubles up to this, sinc
 # The timeout for taking a snapshot. The node carries on after a timeout, so the next try finds the snapshot.
 TAKE_S: Final = 60.0
 PART_S: Final = 10.0  # A download times out after this long without progress.
+CONFIRM_S: Final = 3.0  # The leader answers a poll for a ticket after a second at the latest.
 
 
 class Nodes:
@@ -118,12 +127,12 @@ class Nodes:
 
     def stamp_hash_at(self, index: int) -> bytes | None:
         """Return the fingerprint of the first client write at or after `index`: b"" if none, None if unreadable."""
-        kinds = [kind for kind in LegKind if kind is not LegKind.EXPIRE]
-        read = partial(self._bank.list_changes, limit=1, kinds=kinds, read=LINEARIZABLE, timeout_s=READ_S)
         try:
-            page = read(after=index - 1)
-            while page.more and not page.changes:  # The node has scanned only expiries so far, which `kinds` omits.
-                page = read(after=page.position)
+            # With `backup_wait`, any other read would wait for this very shipper. A stale read is exact once the node
+            # has applied the index, because the history never changes.
+            page = self._first_write(index, Stale())
+            if page.index < index:
+                page = self._first_write(index, LINEARIZABLE)
         except BankError as error:
             if error.reason == HISTORY_DAMAGED:  # A damaged old file must not stop the backup of new writes.
                 return None
@@ -134,6 +143,28 @@ class Nodes:
         if change.account:  # The write opened an account.
             return stamp_hash(change.index, change.time_ns, change.account.account)
         return stamp_hash(change.index, change.time_ns, change.transfer.tx_id if change.transfer else "")
+
+    def _first_write(self, index: int, mode: ReadMode) -> ChangesPage:
+        kinds = [kind for kind in LegKind if kind is not LegKind.EXPIRE]
+        read = partial(self._bank.list_changes, limit=1, kinds=kinds, read=mode, timeout_s=READ_S)
+        page = read(after=index - 1)
+        while page.more and not page.changes:  # The node has scanned only expiries so far, which `kinds` omits.
+            page = read(after=page.position)
+        return page
+
+    # Tickets
+
+    @property
+    def may_have_waiters(self) -> bool:
+        return may_wait_for_backup(self._bank)
+
+    def confirm_backup(self, request: ConfirmBackup) -> int | None:
+        try:
+            return confirm_backup(self._bank, request, CONFIRM_S)
+        except BankError as error:
+            if error.reason not in (NoBackup.reason, "METHOD_UNKNOWN"):
+                raise
+        return None
 
     # Files
 

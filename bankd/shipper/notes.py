@@ -118,6 +118,14 @@ class Notes:
         `origins` are the archive's `origin_times`, which identify it.
         """
 
+    def has_backup_wait(self) -> bool:
+        """Return whether the bank answers only with what its archive has. Only a folder can say so."""
+        return False
+
+    def has_no_early_answer(self) -> bool:
+        """Return whether the bank has certainly told no client of a write that it has not shipped."""
+        return False
+
     def is_running(self) -> bool:
         """Return whether the bank was already running when this shipper started. That is always true of a server."""
         return True

@@ -51,7 +51,8 @@ def refusal_at_opening(comparison: ArchiveComparison) -> Replacement | None:
 def refusal_while_running(comparison: ArchiveComparison) -> Replacement | None:
     """Return why a running bank must stop accepting writes, or None.
 
-    Only an operator's `keep` stops a running bank. Otherwise a restore drill could halt production.
+    Only an operator's `keep` stops a running bank. Otherwise a restore drill could halt production. A bank with
+    `backup_wait` accepts that risk, and always follows `refusal_at_opening`.
     """
     if comparison.verdict is not Verdict.REPLACED:
         return None

@@ -9,6 +9,7 @@ from typing import NamedTuple, Protocol
 from bankd.core.ledger.queries import NO_ENTRIES as NO_ENTRIES
 from bankd.core.ledger.queries import LogPage
 from bankd.core.ledger.spilled import HistoryFile
+from bankd.wire.operator_calls import ConfirmBackup
 
 
 class State(NamedTuple):
@@ -39,6 +40,9 @@ class LogSource(Protocol):
 
     def history_file(self, file: HistoryFile, at_least: int) -> bytes:
         """Return the verified content of a history file that the snapshot at the index `at_least` lists."""
+
+    def confirm_backup(self, request: ConfirmBackup) -> int | None:
+        """Confirm a ticket of the leader, or poll for one. Return a new ticket, or 0, or None if it hands out none."""
 
 
 class Clocks(NamedTuple):

@@ -1,7 +1,8 @@
-"""Run the three jobs of a shipper, each in a thread, and try again after their failures.
+"""Run the jobs of a shipper, each in a thread, and try again after their failures.
 
-The jobs (core.py) read the bank's log, upload it to the backup's store, and save *bases*, which are snapshots. One
-*round* of a job is a generator, which yields each blocking call as a *step*.
+The jobs (core.py) read the bank's log, upload it to the backup's store, and save *bases*, which are snapshots. Two
+more (waiters.py) start if calls can wait for the backup in the node. One *round* of a job is a generator, which yields
+each blocking call as a *step*.
 
 The threads share one lock. A thread holds it while it runs the core, and releases it during each I/O step. So the jobs
 interleave at exactly the same points as in the simulation. The threads are daemons, so that a store that hangs cannot
@@ -13,7 +14,7 @@ import time
 import traceback
 from collections import deque
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from math import inf
 from typing import Final
 
@@ -26,6 +27,7 @@ from bankd.shipper.health import Health
 from bankd.shipper.nodes import Nodes
 from bankd.shipper.notes import Notes
 from bankd.shipper.source import Clocks
+from bankd.shipper.waiters import Waiters
 from bankd.storage.archive.catalog import Catalog
 from bankd.storage.archive.fetching import take_step
 from bankd.storage.archive.store import Store
@@ -61,7 +63,8 @@ class RunningShipper:
 
     `warn` and `inform` receive log messages. Several processes may have opened the bank's folder, and `may_ship` says
     whether this one is the active shipper. The active one saves its progress in `notes`, for the others to read. While
-    `may_ship` returns False, this shipper checks the archive once, and ships only while a caller is in `requesting`.
+    `may_ship` returns False, this shipper checks the archive once, and ships only while a caller is in `requesting`,
+    or while calls wait in the node and no other shipper serves them.
     """
 
     def __init__(
@@ -84,6 +87,8 @@ class RunningShipper:
         if (earlier := notes.progress()) is not None:
             self.core.restorable = earlier.covered
         self.health = Health(self.core, store.location, interval_s, clocks, warn, inform)
+        self._waiters = Waiters(self.core, self._nodes, clocks, may_ship, self.health.problem)
+        self._serves_waiters = False  # whether the jobs of `_waiters` have their threads
         self.is_stopped = False
         self._bank = bank
         self._store = store
@@ -101,7 +106,10 @@ class RunningShipper:
         self._noted_at_s = -inf
 
     def start(self) -> None:
-        for job in (self.core.read, self.core.ship, self.core.save_base):
+        self._start_threads(self.core.read, self.core.ship, self.core.save_base)
+
+    def _start_threads(self, *jobs: Callable[[], Work[bool]]) -> None:
+        for job in jobs:
             threading.Thread(target=self._repeat, args=(job,), name=f"backup-{job.__name__}", daemon=True).start()
 
     def holds_lock(self) -> bool:
@@ -188,7 +196,8 @@ class RunningShipper:
         with self._lock:
             self._running += 1
             retry_s = POLL_S
-            retry_s_max = BASE_RETRY_S_MAX if job == self.core.save_base else RETRY_S_MAX
+            # A node takes a shipper that stops polling for one that has ended.
+            retry_s_max = {self.core.save_base: BASE_RETRY_S_MAX, self._waiters.poll: POLL_S}.get(job, RETRY_S_MAX)
             while not self.is_stopped:
                 try:
                     has_more, failure = self._run_round(job), None
@@ -222,13 +231,25 @@ class RunningShipper:
     def _run_round(self, job: Callable[[], Work[bool]]) -> bool:
         """Run one round of a job, if this process should. Return whether the job has more to do at once."""
         step = self._take_timed_step if job == self.core.ship else self._take_step_unlocked
-        if self._may_ship() or self._tickets:
+        if job == self.core.read:
+            self._start_serving_waiters()
+        is_awaited = self._tickets or (self._waiters.has_tickets and self.core.is_prepared)
+        if self._may_ship() or is_awaited or job in (self._waiters.poll, self._waiters.confirm):
             return run_steps(job(), step)
         if job == self.core.ship and not self.core.is_prepared:
             return run_steps(self.core.prepare(), step)
         return False
 
+    def _start_serving_waiters(self) -> None:
+        """Start the two jobs for the node's tickets, once the folder or a node says that there may be any."""
+        if not self._serves_waiters and (self._notes.has_backup_wait() or self._nodes.may_have_waiters):
+            self._serves_waiters = True
+            with suppress(RuntimeError):  # The interpreter is shutting down, and cannot start a thread.
+                self._start_threads(self._waiters.poll, self._waiters.confirm)
+
     def _take_timed_step(self, step: Callable[[], None]) -> None:
+        if self._waiters.can_confirm:  # The round goes on with its next upload, which the callers need not wait for.
+            self._pause.notify_all()
         self.health.asked_at_s = asked_at_s = real_monotonic()
         try:
             self._take_step_unlocked(step)

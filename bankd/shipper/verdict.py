@@ -22,6 +22,9 @@ earlier point in time, and `wait` is `bank.backup.wait`.
 | DIVERGED | is refused, unless it is a new rewind          | ships, which makes a fork        |
 | REPLACED | is refused                                     | takes no more writes             |
 
+With `backup_wait`, the column "at its opening" also applies while the bank runs, and a new rewind is no exception. Such
+a bank has acknowledged no unshipped write, so it can always give way to the other bank, and need not make a fork.
+
 comparison.py finds the facts, and refusal.py words the errors. docs/internals/backup.md has worked examples.
 """
 

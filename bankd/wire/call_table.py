@@ -505,6 +505,22 @@ _ROWS: Final = (
         status.SnapshotPart,
         answer_bytes=ANSWER_BYTES + PART_BYTES_MAX,
     ),
+    Rpc(
+        Method.WAIT_FOR_BACKUP,
+        Access.READ,
+        operator_calls.WaitForBackup,
+        operator_calls.BackupTicket,
+        needs_leader=True,
+        tenant_fields="",
+        is_shown_whole=True,
+    ),
+    Rpc(
+        Method.CONFIRM_BACKUP,
+        Access.OPERATE,  # callers pay out on its word
+        operator_calls.ConfirmBackup,
+        operator_calls.BackupTicket,
+        needs_leader=True,
+    ),
 )
 
 RPCS: Final[Mapping[int, Rpc]] = {rpc.method: rpc for rpc in _ROWS}

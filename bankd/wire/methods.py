@@ -62,6 +62,8 @@ class Method(IntEnum):
     # bankd.cluster.v1.ClusterService, continued
     READ_LOG = 28
     GET_ROWS = 29
+    WAIT_FOR_BACKUP = 30
+    CONFIRM_BACKUP = 31
 
     # between nodes
     RAFT = 32
@@ -97,6 +99,9 @@ class Feature(IntFlag):
     READ_LOG = 32768  # the call ReadLog
     CARDS = 65536  # `extend` and `beyond_hold`, and the call GetRows
     EXPIRES_BEFORE = 131072  # in ListAccounts and SumBalances
+    BACKED_UP = 262144  # the call WaitForBackup; only with the setting `cluster.backed_up`
+    # The node answers only with what its backup has. A client of an embedded bank sends this bit to ask for that.
+    BACKUP_WAIT = 524288
 
 
 NO_FEATURES: Final = Feature(0)

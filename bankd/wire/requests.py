@@ -55,6 +55,7 @@ from bankd.wire.frames import REQUEST_BYTES_MAX
 from bankd.wire.methods import Feature, Method
 from bankd.wire.operator_calls import (
     ChangeMembers,
+    ConfirmBackup,
     GetDigest,
     GetMembers,
     GetNodeStatus,
@@ -62,6 +63,7 @@ from bankd.wire.operator_calls import (
     TransferLeadership,
     TriggerSnapshot,
     UpgradeCluster,
+    WaitForBackup,
 )
 from bankd.wire.protobuf import ADDRESS_BYTES_MAX, is_address, parse
 from bankd.wire.reads import Read, check_account, decode_read_mode, needed_mode
@@ -105,6 +107,8 @@ Request = (
     | UpgradeCluster
     | TriggerSnapshot
     | ReadSnapshot
+    | WaitForBackup
+    | ConfirmBackup
 )
 
 

@@ -272,11 +272,13 @@ def test_balance_beside_a_busy_thread_makes_a_call_and_so_lets_that_thread_run(b
         lambda _, node: setattr(node.replica, "is_current_leader", False),
         lambda _, node: setattr(node, "calls_under_way", 1),
         lambda _, node: setattr(node.loop, "is_running", False),
+        lambda _, node: setattr(node.backup_gate, "may_show_all", False),
     ],
 )
 def test_balance_needs_a_call_if_the_ledger_may_be_out_of_date(doubt):
     replica = SimpleNamespace(is_current_leader=True, ledger=SimpleNamespace(peek_balance=lambda *_: "a balance"))
     node = SimpleNamespace(links={}, calls_under_way=0, replica=replica, loop=SimpleNamespace(is_running=True))
+    node.backup_gate = SimpleNamespace(may_show_all=True)
     box = inbox.Inbox(time.time_ns)
     box.attach(node)
     assert box.peek_balance("a") == "a balance"

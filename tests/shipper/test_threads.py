@@ -27,6 +27,7 @@ def world(monkeypatch):
     notes.note_progress = world.noted.append
     for used in world.bank, world.store, notes:
         used.close = lambda used=used: world.closed.append(used)
+    world.bank.may_have_waiters = False
     monkeypatch.setattr(threads, "Nodes", lambda bank: bank)
     monkeypatch.setattr(threads, "POLL_S", 0.002)
 

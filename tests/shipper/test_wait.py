@@ -188,9 +188,16 @@ def test_a_new_bank_can_be_awaited_before_its_first_account(tmp_path, in_folder,
         bank.backup.wait()
 
 
-@pytest.mark.parametrize("where", [":memory:", "bank://127.0.0.1:1"])
-def test_both_calls_say_that_there_is_no_backup(where):
-    with open_bank(where) as bank:
+def test_both_calls_say_that_there_is_no_backup():
+    with open_bank(":memory:") as bank:
         for call in bank.backup.wait, bank.backup.status:
             with pytest.raises(NoBackup, match="without backup="):
                 call()
+
+
+def test_client_that_has_reached_no_server_cannot_know_whether_it_has_a_backup():
+    with open_bank("bank://127.0.0.1:1") as bank:
+        with pytest.raises(BackupBehind, match="not undone"):
+            bank.backup.wait(timeout_s=0.05)
+        with pytest.raises(NoBackup, match="without backup="):
+            bank.backup.status()

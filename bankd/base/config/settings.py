@@ -128,6 +128,12 @@ class ClusterSection:
         "a node: the wait lets the others stop an old copy or an empty disk from becoming a second bank.",
         default="false",
     )
+    backed_up: bool = setting(
+        kinds.FLAG,
+        "Whether a shipper backs this cluster up (`bankctl backup run`), so that clients can call `bank.backup.wait`. "
+        "Set it on every node.",
+        default="false",
+    )
 
 
 @attrs.frozen

@@ -18,6 +18,7 @@ import attrs
 from bankd.client.core.retry_state import RetryState
 from bankd.errors import BankError, Code, DeadlineExceeded, OutcomeUnknown, Refusal, Unavailable
 from bankd.wire.hello import PROGRAM_TOO_OLD
+from bankd.wire.operator_calls import BACKUP_CAUSE_KEY
 from bankd.wire.refusal_codec import to_error
 
 # These codes come from the ledger, or reject the request's content. So they are valid regardless of what earlier tries
@@ -90,13 +91,19 @@ def deadline_error(request: RetryState | None, failure: Refusal | None, idempote
     connection, or is None.
     """
     if request is not None and request.outcome_unknown:
-        return outcome_unknown(idempotency_key, f"no answer in time: {_SEND_AGAIN}")
+        return outcome_unknown(idempotency_key, f"no answer in time: {_SEND_AGAIN}{_backup_cause(request.refusal)}")
     if request is not None and request.refusal is not None:
         return to_error(request.refusal)
     if failure is not None:
         return to_error(failure)
     message = "no answer in time; the call had no effect"
     return DeadlineExceeded(Refusal(Code.DEADLINE_EXCEEDED, "DEADLINE_EXCEEDED", message, retryable=True))
+
+
+def _backup_cause(refusal: Refusal | None) -> str:
+    """Return the end of a message if the last try has failed because the node waits for its backup, or else ""."""
+    cause = "" if refusal is None else refusal.metadata.get(BACKUP_CAUSE_KEY, "")
+    return cause and f"; {cause}"
 
 
 def with_cause(error: BankError, cause: Refusal, is_connected: bool) -> BankError:

@@ -29,7 +29,7 @@ from bankd.wire.call_table import RPC_OF
 from bankd.wire.client_codec import decode_answer, encode_request
 from bankd.wire.hello import PROGRAM_TOO_OLD
 from bankd.wire.methods import Method
-from bankd.wire.operator_calls import decode_snapshot_part, decode_snapshot_taken, snapshot_not_found
+from bankd.wire.operator_calls import BackupTicket, decode_snapshot_part, decode_snapshot_taken, snapshot_not_found
 from bankd.wire.refusal_codec import to_error
 
 
@@ -71,6 +71,15 @@ def change_members(add: Iterable[Newcomer], remove: Iterable[NodeId], *, is_dry:
 def upgrade() -> ClientCall[ClusterVersion]:
     """Build the call. It does not count as a write, because a second call waits for the same upgrade."""
     return _call(operator_calls.UpgradeCluster(), _decoder_for(ClusterVersion))
+
+
+def wait_for_backup() -> ClientCall[BackupTicket]:
+    """Build the call. It names no feature, because a client should not leave a node that lacks the setting."""
+    return _call(operator_calls.WaitForBackup(), _decoder_for(BackupTicket))
+
+
+def confirm_backup(request: operator_calls.ConfirmBackup) -> ClientCall[BackupTicket]:
+    return _call(request, _decoder_for(BackupTicket))._replace(traced=False)
 
 
 def trigger_snapshot(at_least: int) -> ClientCall[SnapshotTaken]:

@@ -30,10 +30,13 @@ from bankd.client.retry import RetryPolicy
 from bankd.client.toolkit.blocking import in_threads, run_blocking
 from bankd.client.toolkit.options import ONE_TRY, ClientOptions
 from bankd.errors import BankError, DeadlineExceeded
+from bankd.wire.methods import Feature
 from bankd.wire.refusal_codec import to_error
 
 T = TypeVar("T")
 CONNECTIONS_MAX: Final = 16  # One interpreter cannot keep more connections busy. A node accepts 1,024.
+# With `backup_wait`, a call mostly waits for the store. All calls that wait at the same time share one upload.
+CONNECTIONS_MAX_WITH_BACKUP_WAIT: Final = 64
 # A thread that waits for a connection tries again this often, even if it is not first in the queue. An interrupt may
 # have swallowed its wake-up, or a signal handler may block the thread ahead of it.
 RETRY_S: Final = 0.25
@@ -82,6 +85,8 @@ class Pool:
         """
         if not self._waiting and self._try_acquire(reservation, self._slots):
             return
+        if self._options.known.has_seen(Feature.BACKUP_WAIT):
+            self._slots = range(min(self._options.max_in_flight, CONNECTIONS_MAX_WITH_BACKUP_WAIT))
         if any(map(_is_held_by_this_thread, list(self._members.values()))):
             # This is a nested call, as from a signal handler. Waiting could deadlock, so try slots without a limit.
             self._try_acquire(reservation, count())

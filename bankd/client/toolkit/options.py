@@ -74,6 +74,10 @@ class LocalNode(Protocol):
     @property
     def inbox(self) -> LocalInbox | None: ...
 
+    @property
+    def backup_wait(self) -> bool | None:
+        """The argument of `open_bank`."""
+
     def clock_ns(self) -> int:
         """Return the time of the node's clock, in nanoseconds since 1970 UTC."""
 
@@ -131,7 +135,9 @@ def _new_outages(options: "ClientOptions") -> Outages:
 
 def new_known_cluster(options: "ClientOptions") -> KnownCluster:
     """Return the initial `KnownCluster` of a client that has not connected yet."""
-    return KnownCluster(options.cluster or "", is_local=options.local_node is not None)
+    node = options.local_node
+    backup_wait = node is not None and bool(node.backup_wait)
+    return KnownCluster(options.cluster or "", is_local=node is not None, backup_wait=backup_wait)
 
 
 def _wall_clock(options: "ClientOptions") -> Callable[[], int]:

@@ -27,6 +27,8 @@ from bankd.core.ledger.queries import GetRows, LogPage, Query
 from bankd.errors import BankError
 from bankd.status import SnapshotTaken
 from bankd.types import Currency, ReadMode, TxId
+from bankd.wire.methods import Feature
+from bankd.wire.operator_calls import ConfirmBackup
 
 T = TypeVar("T")
 
@@ -67,6 +69,16 @@ def read_log(bank: SyncBankClient, after: int, timeout_s: float) -> LogPage:
     The page must begin to arrive within `timeout_s`, and must not pause for longer.
     """
     return run_blocking(run(bank, cluster_calls.read_log(after, Extension(timeout_s, DOWNLOAD_S_MAX)), timeout_s))
+
+
+def confirm_backup(bank: SyncBankClient, request: ConfirmBackup, timeout_s: float) -> int:
+    """Send a shipper's confirmation or poll to the leader, and return the new ticket, or 0. Raises BankError."""
+    return run_blocking(run(bank, cluster_calls.confirm_backup(request), timeout_s)).number
+
+
+def may_wait_for_backup(bank: SyncBankClient) -> bool:
+    """Return whether a node has told this client that calls may wait there for the backup."""
+    return bank._options.known.has_seen(Feature.BACKED_UP | Feature.BACKUP_WAIT)
 
 
 def download_snapshot(

@@ -209,6 +209,14 @@ def folder_is_shared() -> Refusal:
     return _change_refused("FOLDER_IS_SHARED", message, ())
 
 
+def folder_waits_for_backup() -> Refusal:
+    message = (
+        "this bank answers only with what its backup has, which a cluster of several nodes cannot do "
+        "(stop it, and open its folder once with backup_wait=False; a cluster's clients call `bank.backup.wait`)"
+    )
+    return _change_refused("FOLDER_WAITS_FOR_BACKUP", message, ())
+
+
 def opposite_wanted() -> Refusal:
     return _change_refused("OPPOSITE_WANTED", "a later call has requested the opposite change", ())
 

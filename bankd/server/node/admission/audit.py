@@ -32,8 +32,9 @@ from bankd.wire.requests import Write, decode_request
 log = logging.getLogger("bankd.node.audit")
 
 # Calls of these methods are logged with their result, but CREATE_ACCOUNT only with an opening balance. Other calls are
-# logged only if they are denied.
-AUDITED_METHODS: Final = ADMINISTRATIVE | {Method.CREATE_ACCOUNT}
+# logged only if they are denied. That includes CONFIRM_BACKUP, which a shipper sends for each wait of a client.
+_ACTIONS: Final = ADMINISTRATIVE - {Method.CONFIRM_BACKUP}
+AUDITED_METHODS: Final = _ACTIONS | {Method.CREATE_ACCOUNT}
 # A larger request is logged only by its size, because even an unauthorized client could make the node decode it.
 DECODED_BYTES_MAX: Final = 4096
 
@@ -59,7 +60,7 @@ class AuditTrail:
 
     def note_refusal(self, method: int, refusal: Refusal) -> None:
         """Log a call that failed authentication or authorization, unless `_log_admin_call` logs it anyway."""
-        if refusal.code in (Code.UNAUTHENTICATED, Code.PERMISSION_DENIED) and method not in ADMINISTRATIVE:
+        if refusal.code in (Code.UNAUTHENTICATED, Code.PERMISSION_DENIED) and method not in _ACTIONS:
             method_name = Method(method).name.lower() if method in METHODS else "unknown"
             self._audit.denial(self._who, self._host, method_name, refusal.message, refusal.reason)
 

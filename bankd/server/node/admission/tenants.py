@@ -34,6 +34,7 @@ from bankd.wire import client_codec as codec
 from bankd.wire.dry_run import METHODS
 from bankd.wire.frames import RESPONSE, Frame, FrameKind
 from bankd.wire.methods import Method
+from bankd.wire.operator_calls import BackupTicket
 from bankd.wire.reads import Read
 from bankd.wire.refusal_codec import decode_refusal, encode_refusal
 from bankd.wire.requests import Request, Write
@@ -63,7 +64,7 @@ def authorize_read(rights: Rights, request: Request | Refusal) -> Request | Refu
 def result_as_seen(within: Within, request: Request, result: CallResult | Refusal) -> CallResult | Refusal:
     """Filter a result from this node down to what the tenant may see. A result that has no filter is denied."""
     # A `Refusal` is an error of the node, such as "no leader". What the ledger refuses is an `Outcome`, filtered below.
-    if isinstance(result, Refusal):
+    if isinstance(result, Refusal | BackupTicket):
         return result
     if isinstance(request, Write) and isinstance(result, Outcome):
         return outcome_as_seen(within, request.command, result)

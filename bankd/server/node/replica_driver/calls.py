@@ -31,6 +31,7 @@ class PendingCall:
     method: int
     request: Request
     answer_bytes: int
+    deadline_ns: int  # when its caller stops waiting
     note: Note | None = None  # a callback that records the answer in the audit log or a trace
     rights: RightsLookup | None = None  # returns the caller's rights, if they must be checked again for the answer
     within: Within = ()  # the account prefixes that the caller could read when the call was admitted; () means all

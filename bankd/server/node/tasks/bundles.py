@@ -124,8 +124,9 @@ class _Bundle:
 
         That read names none of their accounts: it only confirms that the ledger is fresh, and `_read_balances` then
         looks them up. So it cannot serve a caller that may read only some accounts, whose calls must be checked singly.
+        Nor can it wait for the backup, because the balances would by then show newer writes.
         """
-        if self.rights is not None and self.rights.read_prefixes:
+        if node.backup_gate.is_on or (self.rights is not None and self.rights.read_prefixes):
             return False
         return node.bundled_balances + len(self.calls) <= BALANCES_WAITING_MAX
 

@@ -36,9 +36,10 @@ from bankd.types import NodeId
 from bankd.values.classes import value_class
 from bankd.wire.call_table import RPCS
 from bankd.wire.frames import CHECKED, FLAG_HOPPED, REQUEST, Frame
-from bankd.wire.methods import DRY_RUN, WRITES
+from bankd.wire.methods import DRY_RUN, WRITES, Method
 from bankd.wire.operator_calls import (
     ChangeMembers,
+    ConfirmBackup,
     GetDigest,
     GetMembers,
     GetNodeStatus,
@@ -46,6 +47,7 @@ from bankd.wire.operator_calls import (
     TransferLeadership,
     TriggerSnapshot,
     UpgradeCluster,
+    WaitForBackup,
 )
 from bankd.wire.peers.origins import join_checked
 from bankd.wire.reads import Read
@@ -151,9 +153,10 @@ class Session:
         request = request or decode_request(call.method, call.body, node.replica.versions, origin)
         if isinstance(request, Refusal):
             return request
-        pending = self._reserve(call, request, limiter, within)
+        if node.backup_gate.is_on and (refusal := node.backup_gate.check(request)) is not None:
+            return refusal
         deadline_ns = int((now_s + call.deadline_s) * 1e9)
-        self._submit(pending, deadline_ns)
+        self._submit(self._reserve(call, request, limiter, within, deadline_ns))
         return None
 
     def refuse(self, call: IncomingCall, refusal: Refusal) -> None:
@@ -217,14 +220,18 @@ class Session:
             if origin and leader is not None and leader.cluster_version_max >= TRANSACTIONS_SINCE:
                 kind, body = CHECKED, join_checked(origin, body)
             frame = Frame(kind, call.flags, call.method, call.deadline_ms, call.call_id, body)
-            # If the caller may read only some accounts, the leader's response is filtered on its way back.
-            as_seen = partial(forwarded_as_seen, within, request) if within else None
+            # If the caller may read only some accounts, the leader's response is filtered on its way back. The one to
+            # WaitForBackup is empty.
+            is_filtered = within and call.method != Method.WAIT_FOR_BACKUP
+            as_seen = partial(forwarded_as_seen, within, request) if is_filtered else None
             refusal = link.forward(frame, self.replies, trio.current_time() + call.deadline_s, note, trace, as_seen)
             self.node.receiver.unsent[link] = None  # `unsent` is an ordered set of what the receiver must flush.
         if refusal is not None:
             self._refuse(call, refusal, note)
 
-    def _reserve(self, call: IncomingCall, request: Request, limiter: CallLimiter, within: Within) -> PendingCall:
+    def _reserve(
+        self, call: IncomingCall, request: Request, limiter: CallLimiter, within: Within, deadline_ns: int
+    ) -> PendingCall:
         """Reserve a slot for the call, and buffer space for its response. `Node.answer` releases both."""
         replies = self.replies
         method = call.method
@@ -239,29 +246,30 @@ class Session:
         rights = None if method in LEADER_ONLY else self.rights
         if rights is not None and method == DRY_RUN:
             request = authorize_dry_run(request, rights())
-        return PendingCall(replies, call.call_id, method, request, answer_bytes, note, rights, within)
+        return PendingCall(replies, call.call_id, method, request, answer_bytes, deadline_ns, note, rights, within)
 
-    def _submit(self, call: PendingCall, deadline_ns: int) -> None:
+    def _submit(self, call: PendingCall) -> None:
         """Queue an admitted call for the loop."""
-        node, request = self.node, call.request
+        node, request, deadline_ns = self.node, call.request, call.deadline_ns
         calls = node.receiver.calls
         if isinstance(request, Write):
             version = node.replica.versions.now
             calls.append(WriteCall(call, request.command, request.raw, deadline_ns, version, call.replies.calls))
         elif not isinstance(request, Read):
-            self._submit_cluster_call(call, deadline_ns)
+            self._submit_cluster_call(call)
         elif not request.wait_ms:
             # The backup sends this empty read of the log. It also makes the node look for the *note*, a file which says
             # that another copy of the bank has replaced this one (admission/write_gate.py).
             if isinstance(request.query, ReadLog) and request.query.after == NO_ENTRIES:
                 node.write_gate.read_note(has_peers=bool(node.links))
+                node.backup_gate.set_replaced(node.write_gate.replaced)
             calls.append(ReadCall(call, request.query, request.mode, deadline_ns))
         elif (read := node.wait_for_change(call, request, deadline_ns)) is not None:
             calls.append(read)
 
-    def _submit_cluster_call(self, call: PendingCall, deadline_ns: int) -> None:
+    def _submit_cluster_call(self, call: PendingCall) -> None:
         """Queue a call about the cluster for the loop, or answer it if that needs no turn of the loop."""
-        node, request = self.node, call.request
+        node, request, deadline_ns = self.node, call.request, call.deadline_ns
         calls = node.receiver.calls
         match request:
             case GetDigest():
@@ -274,6 +282,8 @@ class Session:
             # adding a member would allow writes again.
             case ChangeMembers() if node.write_gate.replaced is not None:
                 node.answer(call, node.write_gate.replaced)
+            case ChangeMembers() if node.backup_gate.is_on and request.add:
+                node.answer(call, refusals.folder_waits_for_backup())
             case ChangeMembers():
                 change = node.members.make_change_call(call, request, deadline_ns)
                 if isinstance(change, Refusal):
@@ -284,6 +294,8 @@ class Session:
                 calls.append(UpgradeCall(call, deadline_ns))
             case TriggerSnapshot():
                 calls.append(SnapshotCall(call, request.at_least, deadline_ns))
+            case WaitForBackup() | ConfirmBackup():
+                node.backup_mode.take(call)
             case ReadSnapshot():
                 node.read_snapshot(call, request)
             case GetNodeStatus():

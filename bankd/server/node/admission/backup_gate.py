@@ -1,0 +1,314 @@
+"""Hold answers back until a shipper has confirmed that the backup has the writes which they show.
+
+The node knows nothing of the archive. It hands out numbered *tickets*, each of which stands for all writes that were
+applied by then. A shipper long-polls for the newest ticket, stores those writes, and confirms the ticket
+(shipper/waiters.py). Tickets are not stored or replicated: after a restart or a change of the leader, the clients send
+their calls again, and these get new tickets.
+
+Two kinds of calls wait for a ticket:
+
+- WaitForBackup, which is `bank.backup.wait` in the client of a cluster.
+- With `backup_wait` (`is_on`), each write and each read whose answer may show an unconfirmed write. Stale reads are
+  exempt, and so are the calls of operators and of the shipper itself.
+
+With `backup_wait`, the gate also refuses calls before they begin:
+
+| the backup                                | writes  | reads                                            |
+|-------------------------------------------|---------|--------------------------------------------------|
+| has not confirmed this start of the node  | refused | wait, because the folder may be out of date      |
+| has owed a confirmation for OVERDUE_S     | refused | refused if they could show an unconfirmed write  |
+| has no shipper, or shows another bank     | refused | refused                                          |
+
+Only the refusals of the last row are final. A client retries the others until its own time is up.
+
+This module does no I/O, so that the random histories of tests/shipper can run it. backup_mode.py connects it to a node.
+"""
+
+from collections import deque
+from collections.abc import Callable
+from math import inf
+from typing import Final, NamedTuple
+
+import attrs
+
+from bankd.core.ledger.queries import ReadLog
+from bankd.core.replica import refusals
+from bankd.core.replica.effects import Result
+from bankd.errors import ArchiveForked, BackupBehind, BankReplaced, Code, NoBackup, Refusal
+from bankd.server.node.replica_driver.calls import PendingCall
+from bankd.types import Stale
+from bankd.wire.operator_calls import BACKUP_CAUSE_KEY, BackupTicket, ConfirmBackup
+from bankd.wire.reads import Read
+from bankd.wire.requests import Request, Write
+
+POLL_S: Final = 1.0  # how long a shipper's poll waits for a new ticket
+STANDBY_AFTER_S: Final = 2 * POLL_S  # If the active shipper has not polled for so long, the others get the tickets.
+NO_SHIPPER_S: Final = 3 * POLL_S  # If no shipper has polled for so long, there is none.
+OVERDUE_S: Final = 3.0
+ASK_AGAIN_S: Final = 2.0  # how often to ask whether a person has ended a fork
+# A held call fails this long before its deadline, so that its caller learns the cause instead of just timing out.
+BEFORE_DEADLINE_S: Final = 0.2
+TICK_S_MAX: Final = 0.25  # After a longer pause, the process was suspended, and its own shipper could not poll.
+TICKETS_MAX: Final = 1000  # The oldest ones are forgotten. A later ticket covers their writes.
+
+_UNCONFIRMED: Final = -1
+_MODE: Final = "with backup_wait, this bank answers only with what its backup has"
+_NO_SHIPPER: Final = Refusal(
+    Code.UNAVAILABLE,
+    NoBackup.reason,
+    f"{_MODE}, and no process ships it (to read anyway, use --read stale or read=Stale(); if this is the real bank, "
+    "start its program; if it is a copy, open it once with backup_wait=False and without backup=)",
+)
+
+
+class _Ticket(NamedTuple):
+    number: int
+    write_index: int  # the ledger's when the ticket was handed out
+    wanted_s: float  # since when a caller has waited for it
+
+
+class _Held(NamedTuple):
+    ticket: int
+    call: PendingCall
+    result: Result | BackupTicket
+
+
+def shows_writes(request: Request) -> bool:
+    """Return whether the answer to a request must wait for the backup of the writes before it."""
+    if isinstance(request, Read):
+        return not isinstance(request.mode, Stale) and not isinstance(request.query, ReadLog)
+    return isinstance(request, Write)
+
+
+@attrs.define(eq=False, kw_only=True)
+class BackupGate:
+    """The tickets of one start of a node, and the calls that wait for them. Each call gets exactly one `answer`.
+
+    `first_ticket` must be random, so that a confirmation for another node or start matches no ticket of this one.
+    `shows_problems` says whether callers may see a shipper's messages, which name hosts and the archive.
+    """
+
+    _first_ticket: int
+    _held_reads_max: int
+    _shows_problems: bool
+    _write_index: Callable[[], int]  # returns the log index of the last applied write of a client
+    _now_s: Callable[[], float]
+    _answer: Callable[[PendingCall, Result | BackupTicket], None]
+    is_on: bool = False
+    _stored_index: int = _UNCONFIRMED  # the `write_index` of the last confirmed ticket
+    _last_ticket: int = attrs.Factory(lambda self: self._first_ticket, takes_self=True)  # the last one handed out
+    _tickets: deque[_Ticket] = attrs.Factory(lambda: deque(maxlen=TICKETS_MAX))  # handed out, and not yet confirmed
+    _wanted_s: float = inf  # since when a further ticket is needed; inf if none is
+    _held: list[_Held] = attrs.Factory(list)
+    _held_reads: int = 0
+    _polls: list[tuple[PendingCall, float]] = attrs.Factory(list)  # each with the time at which it ends
+    _report: ConfirmBackup = attrs.Factory(ConfirmBackup)  # the last poll, which may say why the backup is behind
+    _active_polled_s: float = -inf
+    _silent_s: float = 0.0  # how long the node has run since the last poll of any shipper
+    _ticked_s: float = -inf
+    _conflict: Refusal | None = None  # why a restore may give another bank, as of the last confirmation
+    _ask_again_s: float = inf
+    _replaced: Refusal | None = None  # The folder has a note that another bank has taken its place.
+
+    @property
+    def is_active(self) -> bool:
+        """Whether `tick` has anything to do."""
+        return bool(self.is_on or self._held or self._polls)
+
+    @property
+    def is_confirmed(self) -> bool:
+        """Whether a shipper has confirmed the bank since the mode began, and has reported no other bank since."""
+        return self._stored_index != _UNCONFIRMED
+
+    @property
+    def may_show_all(self) -> bool:
+        """Whether a read may be answered from the ledger at once. Any thread may ask."""
+        return not self.is_on or (self._write_index() <= self._stored_index and self._final_refusal() is None)
+
+    def switch(self, *, is_on: bool) -> None:
+        """Turn `backup_wait` on or off."""
+        if is_on == self.is_on:
+            return
+        self.is_on = is_on
+        self.refuse_all(self._behind())  # The clients try again, under the new rules.
+        self._silent_s = 0.0
+        if is_on:
+            self._start_over()
+
+    def set_replaced(self, refusal: Refusal | None) -> None:
+        """Record the error of the folder's note that the bank is replaced, or None if it has no such note."""
+        has_changed, self._replaced = refusal != self._replaced, refusal
+        if has_changed and self.is_on:
+            self._start_over()
+
+    def _start_over(self) -> None:
+        """Forget all confirmations, and those that are on their way. Ask for a new one."""
+        self._stored_index = _UNCONFIRMED
+        self._first_ticket = self._last_ticket
+        self._tickets.clear()
+        self._ask()
+
+    # The calls of clients
+
+    def check(self, request: Request) -> Refusal | None:
+        """Return why a new call cannot begin with `backup_wait`, or None. See the table in the module's docstring."""
+        if not shows_writes(request):
+            return None
+        refusal = self._final_refusal()
+        is_overdue = self._now_s() > (self._tickets[0].wanted_s if self._tickets else self._wanted_s) + OVERDUE_S
+        if not isinstance(request, Write):
+            return refusal or (self._behind() if is_overdue and not self.may_show_all else None)
+        if refusal is None and (is_overdue or not self.is_confirmed):
+            refusal = self._behind()
+        return refusal and _not_written(refusal)
+
+    def holds(self, call: PendingCall, result: Result) -> bool:
+        """With `backup_wait`, take over an answer that may show an unconfirmed write. Return whether it did so."""
+        write_index = self._write_index()
+        is_failure = isinstance(result, Refusal) and result.retryable  # It says nothing about the ledger.
+        if write_index <= self._stored_index or is_failure or not shows_writes(call.request):
+            return False
+        if isinstance(call.request, Read):
+            if self._held_reads >= self._held_reads_max:
+                self._answer(call, self._behind())
+                return True
+            self._held_reads += 1
+        is_covered = self._tickets and write_index <= self._tickets[-1].write_index
+        self._held.append(_Held(self._last_ticket if is_covered else self._ask(), call, result))
+        return True
+
+    def wait(self, call: PendingCall) -> None:
+        """Take a call of WaitForBackup. It always needs a new ticket, because this node may lack the newest writes."""
+        self._held.append(_Held(self._ask(), call, BackupTicket(0)))
+
+    def _ask(self) -> int:
+        """Ask the shippers for a confirmation of all writes so far, and return the number of its ticket."""
+        number = self._last_ticket + 1
+        self._wanted_s = min(self._wanted_s, self._now_s())
+        if self._polls:
+            self._end_polls(BackupTicket(self._newest_ticket()))
+        return number
+
+    def _newest_ticket(self) -> int:
+        """Return the ticket to hand out, or 0 if all are confirmed. One ticket serves all calls since the last poll."""
+        if self._wanted_s < inf:
+            self._last_ticket += 1
+            self._tickets.append(_Ticket(self._last_ticket, self._write_index(), self._wanted_s))
+            self._wanted_s = inf
+        return self._last_ticket if self._tickets else 0
+
+    # The calls of shippers
+
+    def confirm(self, call: PendingCall, request: ConfirmBackup) -> None:
+        """Take a call of ConfirmBackup, which is either a confirmation or a poll."""
+        if not request.confirmed:
+            self._poll(call, request)
+            return
+        if self._first_ticket < request.confirmed <= self._last_ticket:
+            self._settle(request)
+        self._answer(call, BackupTicket(0))
+
+    def _poll(self, call: PendingCall, request: ConfirmBackup) -> None:
+        now_s = self._now_s()
+        self._silent_s = 0.0
+        if not request.is_standby:
+            self._active_polled_s = now_s
+        elif now_s < self._active_polled_s + STANDBY_AFTER_S:  # Two shippers would only double the requests.
+            self._answer(call, BackupTicket(0))
+            return
+        self._report = request
+        if (number := self._newest_ticket()) not in (0, request.known):
+            self._answer(call, BackupTicket(number))
+        elif request.is_standby:
+            self._answer(call, BackupTicket(0))
+        else:
+            self._polls.append((call, now_s + POLL_S))
+
+    def _settle(self, request: ConfirmBackup) -> None:
+        """Answer the calls of the confirmed tickets: with their results, or with the shipper's conflict."""
+        conflict = Refusal(Code.UNAVAILABLE, request.reason, self._problem(request)) if request.reason else None
+        while self._tickets and self._tickets[0].number <= request.confirmed:
+            ticket = self._tickets.popleft()
+            self._stored_index = ticket.write_index if conflict is None else _UNCONFIRMED
+            self._conflict = conflict
+            self._ask_again_s = inf if conflict is None else self._now_s() + ASK_AGAIN_S
+        self._release(lambda held: held.ticket <= request.confirmed, conflict)
+
+    # Endings
+
+    def tick(self) -> None:
+        """End the calls whose time is up, or that no confirmation will reach."""
+        now_s = self._now_s()
+        self._silent_s += min(now_s - self._ticked_s, TICK_S_MAX)
+        self._ticked_s = now_s
+        if self._polls and now_s >= self._polls[0][1]:
+            self._end_polls(BackupTicket(0))
+        if self.is_on and now_s >= self._ask_again_s:
+            self._ask_again_s = inf
+            self._ask()
+        if not self._held:
+            return
+        if self.is_on and (refusal := self._final_refusal()) is not None:
+            self._release(lambda _: True, refusal)
+        self._release(lambda held: now_s + BEFORE_DEADLINE_S >= held.call.deadline_ns / 1e9, self._behind())
+
+    def refuse_all(self, refusal: Refusal) -> None:
+        """End all calls that wait here, as when the node shuts down or no longer leads."""
+        self._end_polls(refusal)
+        self._release(lambda _: True, refusal)
+
+    def _end_polls(self, result: BackupTicket | Refusal) -> None:
+        polls, self._polls = self._polls, []
+        for call, _ in polls:
+            self._answer(call, result)
+
+    def _release(self, is_due: Callable[[_Held], bool], refusal: Refusal | None) -> None:
+        """Give the matching calls their results, or else this refusal."""
+        due = list(filter(is_due, self._held))
+        self._held = [held for held in self._held if not is_due(held)]
+        for _, call, result in due:
+            self._held_reads -= isinstance(call.request, Read)
+            if refusal is None:
+                self._answer(call, result)
+            else:
+                self._answer(call, _outcome_unknown(refusal) if isinstance(call.request, Write) else refusal)
+
+    # Errors
+
+    def _final_refusal(self) -> Refusal | None:
+        """Return why no confirmation will come until a person acts, or None."""
+        return self._replaced or (_NO_SHIPPER if self._silent_s > NO_SHIPPER_S else self._conflict)
+
+    def _behind(self) -> Refusal:
+        """Return the refusal for a call whose confirmation is late. It is final if the shipper reports another bank."""
+        report = self._report
+        if self._now_s() > self._active_polled_s + NO_SHIPPER_S and not self.is_on:
+            message = "no shipper has asked the leader for the writes (start `bankctl backup run`, or upgrade it)"
+        elif report.reason in (ArchiveForked.reason, BankReplaced.reason):
+            return Refusal(Code.UNAVAILABLE, report.reason, self._problem(report))
+        elif self.is_on:
+            message = f"{_MODE}, and the backup is behind: {self._problem(report)}"
+        else:
+            message = self._problem(report)
+        return Refusal(Code.UNAVAILABLE, BackupBehind.reason, message, retryable=True)
+
+    def _problem(self, report: ConfirmBackup) -> str:
+        if self._shows_problems and report.problem:
+            return report.problem
+        return f"the shipper reports {report.reason or 'no progress'} (see its log, and `bankctl backup list`)"
+
+
+def _cause(refusal: Refusal) -> str:
+    return f"{refusal.reason}: {refusal.message.removeprefix(f'{refusal.reason}: ')}"
+
+
+def _not_written(refusal: Refusal) -> Refusal:
+    message = f"{refusal.message}; this attempt wrote nothing, but an earlier one with the same id may have"
+    return attrs.evolve(refusal, message=message, metadata={BACKUP_CAUSE_KEY: _cause(refusal)})
+
+
+def _outcome_unknown(refusal: Refusal) -> Refusal:
+    """Return the answer to a write that is in this bank's log, and may or may not reach the archive."""
+    unknown = refusals.outcome_unknown(None)
+    cause = _cause(refusal)
+    return attrs.evolve(unknown, message=f"{unknown.message}; {cause}", metadata={BACKUP_CAUSE_KEY: cause})
