@@ -480,6 +480,8 @@ class ArchiveComparison:
         """
         is_overruled = self.verdict is Verdict.REPLACED or (self.has_keep_since_restore and self.left_at is None)
         is_new_from_file = self.restore_note is None and self.left_at is None  # An operator chose that file on purpose.
+        if self.has_backup_wait and not self.generation:  # It was never restored, so it has only lost its notes.
+            is_new_from_file = False
         # `may_open` can be true here if the folder was refused only because a note in it says that it was replaced.
         # The archive does not show that replacement, so the archive is older than the note. A restore from such an
         # archive must not take the folder's place either.
