@@ -131,9 +131,12 @@ class Bank:
             return None
         return write.time_ns.to_bytes(8, "big") if (write := self._write_at(index)) else b""
 
-    def read_log(self, after):
+    def write_index(self):
         indexes = chain(range(self.index, self._first, -1), sorted(self.restored_writes, reverse=True))
-        write_index = next(filter(self._write_at, indexes), self._first)
+        return next(filter(self._write_at, indexes), self._first)
+
+    def read_log(self, after):
+        write_index = self.write_index()
         write_digest, stamp = self.log[max(write_index, self.digests_begin)].digest, None
         if self.world.has_stamps and (write := self._write_at(write_index)):
             digest = write.digest if write_index >= self.digests_begin else b""
@@ -340,7 +343,9 @@ class World:
 
     def restore(self):
         """Return the index and the digest that a restore of the last moment gives, from the newest base."""
-        timeline = choose(run_steps(self.catalog.survey())[0], Target())
+        return self.restore_from(choose(run_steps(self.catalog.survey())[0], Target()))
+
+    def restore_from(self, timeline):
         index, state = self._replay(attrs.evolve(timeline, bases=timeline.bases[-1:]), may_overlap=True).popitem()
         return index, state.digest
 
@@ -362,6 +367,10 @@ class World:
                 continue
             is_next = first <= index + 1 if may_overlap else first == index + 1
             assert is_next or len(states) == 1, f"{name} does not follow {index}"
+            if summary.is_seal:  # No bank has had its entry, and it changes no state.
+                assert first == firsts[-1], f"an object follows the seal {name}"
+                assert (first, summary.end.digest) == (index + 1, states[index].digest)
+                break
             for entry in [entry for entry in entries if entry.index > index]:
                 states[entry.index], index = after_entry(states[entry.index - 1], entry.type, entry.body), entry.index
             assert summary.end.digest == states[index].digest
