@@ -1,20 +1,31 @@
-"""Refuse to start an embedded node under a uWSGI configuration in which workers would hang.
+"""Check uWSGI's configuration: refuse one in which workers would hang, and warn of one that cuts off the backup.
 
 By default uWSGI loads the application in one process, and forks its workers from there without calling Python's fork
 hooks. A worker then inherits the locks that the node's thread held, and may wait for them forever.
 
 If threads are disabled, which is the default in older versions of uWSGI, an idle worker keeps the GIL. Its node then
 stalls, and so do the other workers that use that node.
+
+Without `backup_wait`, an exit hook uploads the last writes to the backup. uWSGI runs no exit hooks in a worker that is
+serving a request, and by default its master stops the workers without waiting for their requests.
 """
 
+import logging
 import os
+import signal
 import sys
+from collections.abc import Iterator
+from functools import cache
 from typing import Any, Final
 
 from bankd.errors import CannotEmbed
 
 FORK_HOOKS: Final = "py-call-uwsgi-fork-hooks"
 _OFF: Final = (b"false", b"off", b"no", b"0")  # the values that turn a flag of uWSGI off
+
+_ASYNC_MODES: Final = ("async", "asyncio", "gevent", "tornado")  # These run no exit hooks even in an idle worker.
+# Older versions cancel a worker's threads, which then count as busy forever.
+_JOINS_THREADS_SINCE: Final = (2, 0, 27)
 
 
 def require_safe_process(*, is_shared: bool) -> None:
@@ -35,6 +46,63 @@ def require_safe_process(*, is_shared: bool) -> None:
         )
 
 
+@cache  # The configuration cannot change, so one warning is enough.
+def warn_of_lost_last_writes() -> None:
+    """Warn once if uWSGI would stop a busy worker without the backup's last upload."""
+    uwsgi: Any = sys.modules.get("uwsgi")
+    if not hasattr(uwsgi, "masterpid"):
+        return
+    changes = []
+    if missing := " ".join(_missing_flags(uwsgi)):
+        changes.append(f"with {missing}")
+    if harmful := " and ".join(_harmful_flags(uwsgi)):
+        changes.append(f"without {harmful}")
+    if changes:
+        logging.getLogger("bankd.backup").warning(
+            "uWSGI can stop a worker without the backup's last upload, so a restore may lack acknowledged writes "
+            "(open the bank with backup_wait=True, or start uWSGI %s)",
+            ", and ".join(changes),
+        )
+
+
+def _missing_flags(uwsgi: Any) -> Iterator[str]:
+    """Yield the flags that are still needed for SIGINT, SIGQUIT and SIGTERM to let requests finish.
+
+    At two of these signals the master sends SIGINT to its workers, which one hook makes graceful. The third signal
+    causes a brutal reload, and the other hook turns that into a graceful stop.
+
+    Three hooks in the master would also do. But `uwsgi.opt` has only the last value of an option that is repeated, so
+    that configuration looks like one with a single hook, and gets the warning.
+    """
+    master = uwsgi.masterpid()
+    if not master:
+        yield "--master"
+    is_before_workers = master == os.getpid() if master else uwsgi.worker_id() == 0
+    if is_before_workers:  # The master would be the process that ships, and it runs no exit hooks.
+        yield "--lazy-apps"
+    reload_signal = signal.SIGQUIT if _is_on(uwsgi.opt.get("die-on-term")) else signal.SIGTERM
+    hooks = {
+        "hook-accepting": f"unix_signal:{signal.SIGINT:d} gracefully_kill",
+        "hook-master-start": f"unix_signal:{reload_signal:d} gracefully_kill_them_all",
+    }
+    for option, hook in hooks.items():
+        if _last(uwsgi.opt.get(option)) != hook.encode():
+            yield f'--{option} "{hook}"'
+
+
+def _harmful_flags(uwsgi: Any) -> Iterator[str]:
+    """Yield the flags with which a worker skips its exit hooks even in a graceful stop."""
+    switches = ["skip-atexit", "skip-atexit-teardown"]
+    if uwsgi.cores > 1:  # A worker serves several requests at once.
+        if modes := [mode for mode in _ASYNC_MODES if mode in uwsgi.opt]:
+            yield from (f"--{mode}" for mode in modes)
+        elif uwsgi.version_info[:3] < _JOINS_THREADS_SINCE:
+            yield "--threads"
+        else:
+            switches.append("no-threads-wait")
+    yield from (f"--{switch}" for switch in switches if _is_on(uwsgi.opt.get(switch)))
+
+
 def _will_fork(uwsgi: Any) -> bool:
     if master := uwsgi.masterpid():
         return bool(master == os.getpid())
@@ -42,8 +110,12 @@ def _will_fork(uwsgi: Any) -> bool:
     return bool(uwsgi.worker_id() == 0 and uwsgi.numproc > 1)
 
 
+def _last(value: object) -> object:
+    """Return the last value of a uWSGI option, in case uWSGI gives a list for a repeated one."""
+    return value[-1] if isinstance(value, list) else value
+
+
 def _is_on(value: object) -> bool:
-    """Parse a uWSGI flag: True from the command line, bytes from a file, or a list of which the last value wins."""
-    if isinstance(value, list):
-        value = value[-1]
+    """Parse a uWSGI flag: True from the command line, or bytes from a file. If it is repeated, the last value wins."""
+    value = _last(value)
     return value.lower() not in _OFF if isinstance(value, bytes) else bool(value)
