@@ -48,6 +48,8 @@ if TYPE_CHECKING:
     from bankd.core.ledger.spilled import HistoryFile
     from bankd.storage.replica.files import Found
 
+# The reasons with which a bank that has `backup_wait` refuses a read.
+WAITS_FOR_BACKUP: Final = ("NO_BACKUP", "BACKUP_BEHIND", "BANK_REPLACED", "ARCHIVE_FORKED")
 TAKEN: Final = (
     Column("node", TEXT),
     Column("index", INT),
@@ -189,6 +191,10 @@ def acknowledged_index(context: CommandContext) -> int:
     try:
         return context.last_index(QUORUM_S)
     except BankError as error:
+        if (
+            error.reason in WAITS_FOR_BACKUP
+        ):  # Such a bank has only one node, which has applied all acknowledged writes.
+            return context.last_index(QUORUM_S, Stale())
         failure = failure_of(error)
         if failure.exit is not Exit.UNAVAILABLE:
             raise
