@@ -20,8 +20,8 @@ from bankd.wire.protobuf import parse
 
 # A quarter of the largest frame; on a connection of its own, it delays no other response.
 PART_BYTES_MAX: Final = 1 << 20
-# The metadata key of a refused write that says what is wrong with the backup. A client whose time then runs out during
-# another try repeats that text.
+# The metadata key of a refused write that says what is wrong with the backup. If the outcome of the write stays
+# unknown, the client repeats that text in its own error.
 BACKUP_CAUSE_KEY: Final = "backup"
 
 

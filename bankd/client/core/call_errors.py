@@ -78,7 +78,8 @@ def final_error(refusal: Refusal) -> ErrorFor:
 
     def error_for(request: RetryState, idempotency_key: str) -> BankError:
         if request.outcome_unknown and refusal.code not in _DEFINITE:
-            return outcome_unknown(idempotency_key, f"{_SEND_AGAIN}; last: {refusal.message}")
+            last = refusal.metadata.get(BACKUP_CAUSE_KEY, refusal.message)
+            return outcome_unknown(idempotency_key, f"{_SEND_AGAIN}; last: {last}")
         return to_error(refusal)
 
     return error_for
