@@ -1,0 +1,392 @@
+"""`backup_wait=True` in a real embedded bank. tests/shipper/test_wait_histories.py tries the guarantee at random."""
+
+import shutil
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+
+import anyio
+import pytest
+
+from bankd import Stale, TransferRequest, open_bank, open_bank_async
+from bankd.backup import Archive
+from bankd.client import SyncBankClient
+from bankd.embedded import backup
+from bankd.errors import (
+    TRY_LATER,
+    ArchiveUnreachable,
+    ArchiveUnusable,
+    BankError,
+    BankReplaced,
+    OutcomeUnknown,
+    Unavailable,
+)
+from bankd.server.node.admission import backup_gate
+from bankd.shipper import threads
+from bankd.storage.archive.folder_store import FolderStore
+from bankd.storage.files import wait_note
+from bankd.types import AtLeast, Bounded
+from tests.bankctl.harness import bankctl
+from tests.embedded.helpers import balances, free_address, on_both_loops, opened
+from tests.shipper.harness import REQUESTS, ends, pay, restored_ids
+from tests.waiting import GIVE_UP_S, wait_until
+
+SHORT_S = 0.6  # the timeout of a call that must fail
+waiting = partial(opened, backup_wait=True)
+slow = pytest.mark.slow
+
+
+class Store:
+    """Faults of every archive in a folder."""
+
+    def __init__(self, monkeypatch):
+        self.is_down = False
+        self.before_put = lambda name: None
+        for method in "create", "replace", "get", "listing":
+            monkeypatch.setattr(FolderStore, method, self._faulty(method, getattr(FolderStore, method)))
+
+    def _faulty(self, method, real):
+        def request(store, name, *more):
+            if self.is_down:
+                raise ArchiveUnreachable("the store is down")
+            if method == "create":
+                self.before_put(name)
+            return real(store, name, *more)
+
+        return request
+
+
+@pytest.fixture
+def store(monkeypatch):
+    monkeypatch.setattr(threads, "RETRY_S_MAX", 0.1)
+    return Store(monkeypatch)
+
+
+@pytest.fixture(autouse=True)
+def _patient_gate(monkeypatch):
+    """A busy machine must not make the node miss its shipper."""
+    monkeypatch.setattr(backup_gate, "NO_SHIPPER_S", GIVE_UP_S)
+
+
+def stale_balance(bank):
+    return bank.get_balance("bob", read=Stale()).balance
+
+
+def pay_in_vain(bank, tx_id="lost"):
+    with pytest.raises(OutcomeUnknown) as raised:
+        bank.transfer("ann", "bob", 1, tx_id=tx_id, timeout_s=SHORT_S)
+    return str(raised.value)
+
+
+def test_each_kind_of_write_is_in_the_archive_when_it_is_answered(folder, archive, caplog):
+    with waiting(folder, archive) as bank:
+        for name, request in REQUESTS.items():
+            request(bank)
+            assert ends(archive) == [bank.cluster.node_status().applied_index], name
+    assert caplog.messages == []
+
+
+@on_both_loops
+def test_a_new_bank_waits_from_its_first_account_on(tmp_path, archive, backend):
+    async def main():
+        async with waiting(tmp_path / "new", archive, open_bank_async) as bank:
+            opening = await bank.create_account("ann")
+            assert ends(archive) == [opening.index]
+
+    anyio.run(main, backend=backend)
+
+
+@slow
+def test_nothing_shows_an_unconfirmed_write_and_the_bank_goes_on_after_the_outage(folder, archive, store, monkeypatch):
+    monkeypatch.setattr(backup_gate, "OVERDUE_S", GIVE_UP_S)
+    address = free_address()
+    with waiting(folder, archive, listen=address) as bank, SyncBankClient(address) as other:
+        position = bank.list_changes().position
+        store.is_down = True
+        assert bank.get_balance("bob").balance == 0
+        assert "BACKUP_BEHIND" in pay_in_vain(bank)
+        for client in bank, other:
+            reads = [
+                partial(client.get_balance, "bob"),
+                partial(client.get_balance, "bob", read=Bounded(60_000)),
+                partial(client.get_balance, "bob", read=AtLeast(1)),
+                partial(client.get_transaction, "lost"),
+                partial(client.list_changes, after=position, wait_s=0.1),
+            ]
+            for read in reads:
+                with pytest.raises(Unavailable, match="backup is behind"):
+                    read(timeout_s=SHORT_S)
+            assert stale_balance(client) == 1
+        pay_in_vain(other)  # A repeat would tell its outcome.
+
+        monkeypatch.setattr(backup_gate, "OVERDUE_S", 0)
+        for tx_id in "new", "lost":
+            with pytest.raises(Unavailable, match=r"the store is down.*an earlier one with the same id may") as raised:
+                bank.transfer("ann", "bob", 1, tx_id=tx_id, timeout_s=SHORT_S)
+            assert (raised.value.reason, raised.value.retryable) == ("BACKUP_BEHIND", True)
+
+        store.is_down = False
+        pay(bank, "lost")
+        assert balances(bank) == {"ann": 99, "bob": 1}
+    assert restored_ids(archive, folder.parent) == ["lost"]
+
+
+def test_balance_that_needs_no_call_shows_no_unconfirmed_write(folder, archive, store):
+    with waiting(folder, archive) as bank:
+        store.is_down = True
+        pay_in_vain(bank)
+        with pytest.raises(Unavailable, match="backup is behind"):
+            bank.get_balance("bob", timeout_s=SHORT_S)
+        store.is_down = False
+
+
+@slow
+def test_waiting_reads_leave_the_shipper_room_for_its_own(folder, archive, store):
+    with waiting(folder, archive, settings={"limits.max_in_flight": 4}) as bank, ThreadPoolExecutor(12) as callers:
+        store.is_down = True
+        pay_in_vain(bank)
+        reads = [callers.submit(bank.get_balance, "bob") for _ in range(12)]
+        with pytest.raises(TRY_LATER):
+            bank.get_balance("bob", timeout_s=SHORT_S)
+        assert stale_balance(bank) == 1
+        store.is_down = False
+        assert [read.result().balance for read in reads] == [1] * 12
+
+
+@slow
+def test_more_threads_than_usual_connections_share_one_upload(folder, archive, store, monkeypatch):
+    monkeypatch.setattr(backup_gate, "OVERDUE_S", GIVE_UP_S)
+    with waiting(folder, archive, shared=True) as bank, ThreadPoolExecutor(63) as callers:
+        store.is_down = True
+        payments = [callers.submit(pay, bank) for _ in range(63)]
+        wait_until("all payments wait for the store", lambda: stale_balance(bank) == 63)
+        assert not any(payment.done() for payment in payments)
+        store.is_down = False
+        assert max(payment.result() for payment in payments) == ends(archive)[0]
+
+
+@slow
+def test_outdated_folder_pays_nothing_while_the_store_is_down(folder, archive, store, monkeypatch, caplog):
+    waiting(folder, archive).close()
+    Archive(archive).restore(newer := folder.with_name("newer"))
+    with waiting(newer, archive) as bank:
+        bank.transfer("ann", "bob", 100)
+    store.is_down = True
+    with waiting(folder, archive) as bank:
+        assert "answers only stale reads" in caplog.text
+        for call in partial(bank.transfer, "ann", "bob", 100), partial(bank.get_balance, "bob"):
+            with pytest.raises(Unavailable, match="backup is behind"):
+                call(timeout_s=SHORT_S)
+        assert stale_balance(bank) == 0
+        store.is_down = False
+        for call in partial(bank.transfer, "ann", "bob", 100), partial(bank.get_balance, "bob"):
+            with pytest.raises(Unavailable) as raised:
+                call()
+            assert raised.value.reason == "BANK_REPLACED"
+        assert stale_balance(bank) == 0
+
+
+@slow
+def test_restored_instance_stops_the_old_one_whose_folder_may_then_be_replaced(folder, archive):
+    with waiting(folder, archive) as old:
+        pay(old, "first")
+        Archive(archive).restore(restored := folder.with_name("new"))
+        with waiting(restored, archive) as new:
+            with pytest.raises(OutcomeUnknown, match="BANK_REPLACED"):
+                pay(old, "second")
+            with pytest.raises(Unavailable) as raised:
+                old.get_balance("bob")
+            assert raised.value.reason == "BANK_REPLACED"
+            assert not new.transfer("ann", "bob", 1, tx_id="second").repeated
+            pay(new, "third")
+    with pytest.raises(BankReplaced) as refused:
+        waiting(folder, archive)
+    assert refused.value.can_restore
+    assert Archive(archive).check(replay=True).ok
+    assert restored_ids(archive, folder.parent) == ["first", "second", "third"]
+
+
+@slow
+@pytest.mark.parametrize("is_put_first", [False, True], ids=["the seal arrives first", "the put arrives first"])
+def test_delayed_put_of_the_old_instance_makes_no_fork(folder, archive, store, is_put_first):
+    is_sent, may_arrive = threading.Event(), threading.Event()
+
+    def delay_the_first_put(name):
+        if "/log/" in name and not is_sent.is_set():
+            is_sent.set()
+            assert may_arrive.wait(GIVE_UP_S)
+        elif "000001/log/" in name and is_put_first:  # This is the seal.
+            may_arrive.set()
+            payment.result()
+
+    with waiting(folder, archive) as old, ThreadPoolExecutor(1) as caller:
+        store.before_put = delay_the_first_put
+        payment = caller.submit(pay, old, "old")
+        assert is_sent.wait(GIVE_UP_S)
+        Archive(archive).restore(restored := folder.with_name("new"))
+        if is_put_first:
+            with pytest.raises(BankReplaced) as refused:
+                waiting(restored, archive)
+            assert refused.value.can_restore
+            pay(old, "later")
+        else:
+            with waiting(restored, archive) as new:
+                pay(new, "new")
+                may_arrive.set()
+                assert isinstance(payment.exception(), OutcomeUnknown)
+                pay(new, "later")
+    assert restored_ids(archive, folder.parent) == ["old" if is_put_first else "new", "later"]
+
+
+@slow
+def test_folder_with_a_write_that_was_answered_early_needs_a_person(folder, archive, store, monkeypatch):
+    waiting(folder, archive).close()
+    with open_bank(folder, backup_wait=False) as bank:
+        pay(bank)
+    with monkeypatch.context() as patch:
+        patch.setattr(store, "is_down", True)
+        patch.setattr(backup, "FINISH_S", 0)
+        waiting(folder, archive).close()
+    Archive(archive).restore(restored := folder.with_name("new"))
+    waiting(restored, archive).close()
+    with pytest.raises(BankReplaced) as refused:
+        waiting(folder, archive)
+    assert not refused.value.can_restore
+
+
+@slow
+def test_opening_waits_for_the_first_snapshot_of_a_restored_bank(folder, archive, store, monkeypatch, caplog):
+    waiting(folder, archive).close()
+    may_arrive = threading.Event()
+    store.before_put = lambda name: "/base/" in name and may_arrive.wait(GIVE_UP_S)
+    Archive(archive).restore(restored := folder.with_name("new"))
+    with monkeypatch.context() as patch:
+        patch.setattr(backup, "OPEN_BASE_S", SHORT_S)
+        patch.setattr(backup, "FINISH_S", 0)
+        patch.setattr(threads, "SLOW_STORE_S_MAX", 0)
+        with waiting(restored, archive) as bank, pytest.raises(Unavailable):
+            bank.get_balance("bob", timeout_s=SHORT_S)
+    assert "answers only stale reads until its backup has confirmed it" in caplog.text
+    store.before_put = lambda name: None
+    with waiting(restored, archive):
+        assert len(ends(archive)) == 2
+    may_arrive.set()
+
+
+@slow
+def test_stopped_bank_refuses_calls_and_still_serves_its_backup_commands(folder, archive, tmp_path, monkeypatch):
+    with waiting(folder, archive) as bank:
+        pay(bank)
+    monkeypatch.setattr(backup_gate, "NO_SHIPPER_S", 0.1)
+    on_folder = partial(bankctl, "--data", str(folder))
+    for words in ("balance", "bob"), ("transfer", "ann", "bob", "1"):
+        refused = on_folder(*words)
+        assert refused.exit == 5, refused.err
+        assert all(advice in refused.err for advice in ("NO_BACKUP", "--read stale", "backup_wait=False"))
+        assert "backup run" not in refused.err
+    for words in (
+        ("balance", "bob", "--read", "stale"),
+        ("history", "bob", "--read", "stale"),
+        ("account", "list", "--read", "stale"),
+        ("snapshot", "save", str(tmp_path / "saved.snap")),
+        ("backup", "run", archive, "--once"),
+        ("backup", "keep", archive),
+    ):
+        assert (ran := on_folder(*words)).exit == 0, (words, ran.err)
+    with open_bank(shutil.copytree(folder, tmp_path / "copy"), backup_wait=False) as copy:
+        pay(copy)
+        assert balances(copy) == {"ann": 98, "bob": 2}
+
+
+@slow
+def test_folder_remembers_the_mode_until_it_is_ended(folder, archive, store):
+    waiting(folder, archive).close()
+    with opened(folder, archive) as bank:
+        assert [pay(bank)] == ends(archive)
+    with opened(folder, archive, backup_wait=False) as bank:
+        store.is_down = True
+        pay(bank)
+        store.is_down = False
+    assert not wait_note.exists(folder)
+
+
+def test_opening_that_fails_leaves_the_mode_as_it_was(folder, tmp_path):
+    with pytest.raises(ArchiveUnusable):
+        waiting(folder, str(tmp_path / "no" / "such" / "parent"))
+    assert not wait_note.exists(folder)
+
+
+@slow
+@pytest.mark.parametrize("first", [None, False])
+def test_client_that_has_passed_true_gets_no_early_answer_whatever_others_pass(folder, archive, store, first):
+    with opened(folder, archive, shared=True, backup_wait=first) as host:
+        with waiting(folder, archive, shared=True) as bank:
+            assert [pay(bank)] == ends(archive)
+            with open_bank(folder, shared=True, backup_wait=False) as other:
+                other.get_balance("bob")
+            assert [pay(bank)] == ends(archive)
+            store.is_down = True
+            pay_in_vain(bank)
+        pay(host)  # The mode has ended with its last client.
+        store.is_down = False
+
+
+@slow
+def test_host_without_a_backup_waits_for_the_shipper_of_another_client(folder, archive):
+    with open_bank(folder, shared=True, timeout_s=GIVE_UP_S) as host, waiting(folder, archive, shared=True) as bank:
+        assert [pay(host)] == ends(archive)
+        host.close()
+        assert [bank.transfer_many([TransferRequest("ann", "bob", 1)])[0].index] == ends(archive)
+
+
+@slow
+def test_closing_with_an_unanswered_write_does_not_warn_of_it(folder, archive, store, monkeypatch, caplog):
+    monkeypatch.setattr(backup, "FINISH_S", 0.1)
+    with waiting(folder, archive) as bank:
+        store.is_down = True
+        pay_in_vain(bank)
+    assert "lacks" not in caplog.text
+
+
+def test_bank_with_the_mode_gets_no_second_node(folder, archive):
+    with waiting(folder, archive, listen=free_address()) as bank, pytest.raises(BankError) as raised:
+        bank.cluster.add_node("n2", address=free_address(), learner=True, timeout_s=2)
+    assert raised.value.reason == "FOLDER_WAITS_FOR_BACKUP"
+
+
+@pytest.mark.parametrize(
+    ("where", "options", "message"),
+    [
+        ("bank", {"backup_wait": True}, "without backup"),
+        ("bank", {"backup": "archive", "backup_wait": "false"}, "must be True, False or None"),
+        ("bank://127.0.0.1:1", {"backup_wait": True}, "cluster.backed_up"),
+        (":memory:", {"backup": "archive", "backup_wait": True}, "has no backup"),
+    ],
+)
+def test_argument_that_does_not_fit_is_refused(where, options, message, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    for opener in open_bank, open_bank_async:
+        with pytest.raises(ValueError, match=message):
+            opener(where, **options)
+    assert not list(tmp_path.iterdir())
+
+
+@slow
+def test_start_does_not_count_the_building_of_the_stores_client(folder, archive, monkeypatch):
+    opened(folder, archive).close()
+    with opened(shutil.copytree(folder, folder.with_name("newer")), archive) as bank:
+        pay(bank)
+    polls = iter(range(100))  # Each takes 5 ms, and the client is built after the last one.
+    is_built, listing = threading.Event(), FolderStore.listing
+
+    def has_client(_):
+        if next(polls, None) is None:
+            is_built.set()
+            monkeypatch.setattr(threads, "FROZEN_S", 0)  # From now on, a busy machine must not use up the time.
+        return is_built.is_set()
+
+    monkeypatch.setattr(backup, "OPEN_S", 0.1)
+    monkeypatch.setattr(FolderStore, "has_client", property(has_client))
+    monkeypatch.setattr(FolderStore, "listing", lambda *request: (is_built.wait(5), listing(*request))[1])
+    with pytest.raises(BankReplaced):
+        opened(folder, archive)

@@ -1,0 +1,111 @@
+"""`backup_wait` holds for the web server, the outbox, watches, and the gRPC port of a served folder."""
+
+import json
+from concurrent.futures import ThreadPoolExecutor
+from urllib.error import HTTPError
+from urllib.request import Request, urlopen
+
+import grpc
+import pytest
+import sqlalchemy as sa
+from sqlalchemy.orm import sessionmaker
+
+from bankd import legs
+from bankd.errors import TRY_LATER
+from bankd.local import answers
+from bankd.pb import bank_pb2, bank_pb2_grpc
+from bankd.sql.sqlalchemy import Outbox, add_tables
+from tests.embedded.helpers import free_address
+from tests.embedded.test_backup_wait import SHORT_S, pay_in_vain, stale_balance, waiting
+from tests.embedded.test_backup_wait import _patient_gate as _patient_gate
+from tests.embedded.test_backup_wait import store as store
+from tests.shipper.harness import ends, python
+from tests.waiting import GIVE_UP_S, wait_until
+
+pytestmark = pytest.mark.slow
+
+
+def test_watch_shows_a_write_only_when_the_archive_has_it_and_outlasts_the_outage(folder, archive, store):
+    with waiting(folder, archive) as bank, ThreadPoolExecutor(1) as watcher:
+        changes = bank.watch("bob", after=bank.list_changes().position, timeout_s=SHORT_S)
+        seen = watcher.submit(lambda: (next(changes).index, ends(archive)))
+        store.is_down = True
+        for _ in range(3):
+            pay_in_vain(bank)
+        assert not seen.done()
+        store.is_down = False
+        index, stored = seen.result(GIVE_UP_S)
+        assert [index] <= stored
+
+
+def test_outbox_delivers_only_what_the_archive_has(folder, archive, store, tmp_path):
+    add_tables(metadata := sa.MetaData())
+    metadata.create_all(engine := sa.create_engine(f"sqlite:///{tmp_path}/shop.db"))
+    sessions, delivered = sessionmaker(engine), []
+    with waiting(folder, archive, timeout_s=SHORT_S) as bank:
+        outbox = Outbox(bank, sessions, name="shop")
+        outbox.on_done("sale")(lambda session, tx, data: delivered.append(ends(archive) >= [tx.index]))
+        with sessions.begin() as session:
+            outbox.add(session, [legs.transfer("ann", "bob", 30)], tx_id="sale", then="sale")
+        store.is_down = True
+
+        def is_sent():
+            try:
+                outbox.send("sale")
+            except TRY_LATER:
+                return False
+            return bool(delivered)
+
+        assert (is_sent(), stale_balance(bank)) == (False, 30)
+        store.is_down = False
+        wait_until("the sale is delivered", is_sent)
+        assert (delivered, stale_balance(bank)) == ([True], 30)
+    engine.dispose()
+
+
+@pytest.mark.tools
+@pytest.mark.processes
+def test_web_server_that_hosts_the_folder_answers_only_with_what_the_archive_has(folder, archive, store, tmp_path):
+    def post(tx_id):
+        body = json.dumps({"source": "ann", "target": "bob", "amount": 1}).encode()
+        headers = {"Idempotency-Key": tx_id, "Content-Type": "application/json"}
+        try:
+            with urlopen(Request(f"http://{address}/v1/transfers", body, headers)) as response:
+                return json.load(response)
+        except HTTPError as error:
+            with error:
+                return json.load(error)
+
+    waiting(folder, archive).close()
+    address = free_address()
+    with python(tmp_path / "web.log", "-m", "bankd", "web", folder, "--allow-writes", "--listen", address):
+        wait_until("the server listens", lambda: answers(address))
+        assert "no process ships it" in str(post("alone"))
+        with waiting(folder, archive, shared=True) as bank:
+            assert [int(post("first")["index"])] == ends(archive)
+            assert stale_balance(bank) == 1
+
+
+@pytest.mark.tools
+@pytest.mark.processes
+def test_served_folder_waits_for_backup_run_in_its_grpc_calls(folder, archive, tmp_path):
+    waiting(folder, archive).close()
+    address, grpc_address = free_address(), free_address()
+    serve = ["-m", "bankd", "serve", folder, f"--listen.address={address}", f"--listen.grpc={grpc_address}"]
+    ship = ["-m", "bankctl", "--endpoints", address, "backup", "run", archive, "--interval=1h"]
+    ann, bob = bank_pb2.AccountId(id="ann"), bank_pb2.AccountId(id="bob")
+    with python(tmp_path / "node.log", *serve), grpc.insecure_channel(grpc_address) as channel:
+        stub = bank_pb2_grpc.BankServiceStub(channel)
+        wait_until("the node listens", lambda: answers(grpc_address))
+
+        def transfer(tx_id):
+            request = bank_pb2.TransferRequest(**{"from": ann}, to=bob, amount=1, client_tx_id=tx_id)
+            try:
+                return stub.Transfer(request, timeout=GIVE_UP_S, wait_for_ready=True).index
+            except grpc.RpcError as error:
+                return error.details()
+
+        assert "no process ships it" in transfer("first")
+        with python(tmp_path / "shipper.log", *ship):
+            wait_until("the shipper confirms", lambda: isinstance(transfer("first"), int))
+            assert [transfer("second")] == ends(archive)

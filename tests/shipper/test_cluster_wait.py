@@ -1,0 +1,110 @@
+"""`bank.backup.wait` in the client of a real cluster, beside `bankctl backup run`."""
+
+from concurrent.futures import ThreadPoolExecutor
+
+import anyio
+import pytest
+
+from bankd.backup import Archive
+from bankd.client import BankClient, SyncBankClient
+from bankd.client.toolkit.reads import NodeReader, confirm_backup
+from bankd.errors import ArchiveForked, BackupBehind, BankReplaced, NoBackup, NotAllowed, Unavailable
+from bankd.local import LocalCluster
+from bankd.server.auth.callers import hash_token
+from bankd.wire.operator_calls import ConfirmBackup
+from tests.faults.processes.harness.clusters import SETTINGS
+from tests.shipper.harness import ends, open_accounts, pay, run, shipping
+from tests.waiting import GIVE_UP_S, whole_log
+
+pytestmark = [pytest.mark.processes, pytest.mark.tools]
+
+BACKED_UP = {**SETTINGS, "cluster": "backed_up = true"}
+RIGHTS = {
+    "operator": "",
+    "admin": "",
+    "teller": 'accounts = ["ann"]\n',
+    "manager": 'prefixes = ["ann"]\nread_prefixes = ["ann"]\nid_prefixes = ["ann"]\n',  # a tenant
+}
+
+
+def test_wait_returns_with_the_write_in_the_archive_also_across_a_change_of_the_leader(tmp_path, in_folder):
+    with LocalCluster(tmp_path / "cluster", settings=BACKED_UP) as cluster, ThreadPoolExecutor(1) as caller:
+        cluster.start()
+        with cluster.client(timeout_s=GIVE_UP_S) as bank:
+            open_accounts(bank)
+            with pytest.raises(BackupBehind, match="no shipper"):
+                bank.backup.wait(timeout_s=1)
+            index = pay(bank)
+            wait = caller.submit(bank.backup.wait)
+            bank.cluster.transfer_leader()
+            with shipping(cluster, in_folder, "--interval=1h"):
+                wait.result()
+                assert ends(in_folder)[-1] >= index
+
+                index = pay(bank)
+                cluster.nodes[cluster.wait_leader()].kill()
+                bank.backup.wait()
+                assert ends(in_folder)[-1] >= index
+
+                async def pay_and_wait():
+                    async with BankClient(cluster.endpoints, timeout_s=GIVE_UP_S) as client:
+                        paid = await client.transfer("ann", "bob", 1)
+                        await client.backup.wait()
+                        return paid.index
+
+                assert anyio.run(pay_and_wait) <= ends(in_folder)[-1]
+        with pytest.raises(Unavailable, match="closed"):
+            bank.backup.wait()
+
+
+def test_without_the_setting_there_is_no_backup_even_while_the_cluster_is_down(tmp_path, in_folder):
+    with LocalCluster(tmp_path / "cluster", nodes=1, settings=SETTINGS) as cluster:
+        cluster.start()
+        with cluster.client(timeout_s=GIVE_UP_S) as bank, shipping(cluster, in_folder):
+            with pytest.raises(NoBackup, match=r"cluster\.backed_up = true"):
+                bank.backup.wait()
+            cluster.stop()
+            with pytest.raises(NoBackup):
+                bank.backup.wait(timeout_s=0.2)
+
+
+def test_every_writer_may_wait_at_any_node_and_only_an_operator_may_confirm(tmp_path, in_folder):
+    callers = [f'[{one}]\nrole = "{one}"\ntoken = "{hash_token(f"bank_{one}")}"\n{RIGHTS[one]}' for one in RIGHTS]
+    (tmp_path / "tokens.toml").write_text("".join(callers))
+    settings = {**BACKED_UP, "auth": f'tokens = "{tmp_path}/tokens.toml"\nrequired = false'}
+    with LocalCluster(tmp_path / "cluster", settings=settings) as cluster:
+        cluster.start()
+        with shipping(cluster, in_folder, "--interval=1h", environment={"BANKCTL_TOKEN": "bank_operator"}):
+            with cluster.client(timeout_s=GIVE_UP_S) as bank:
+                open_accounts(bank)
+            for role in "teller", "manager":
+                with SyncBankClient(cluster.endpoints, token=f"bank_{role}", timeout_s=GIVE_UP_S) as bank:
+                    with pytest.raises(NotAllowed):
+                        confirm_backup(bank, ConfirmBackup(confirmed=1), GIVE_UP_S)
+                    for number, endpoint in enumerate(cluster.endpoints):
+                        index = pay(bank, f"ann-{role}-{number}")
+                        bank.backup._driver = NodeReader(bank, endpoint)._driver  # Followers forward the call.
+                        bank.backup.wait()
+                        bank.backup._driver.close()
+                        assert ends(in_folder)[-1] >= index
+        cluster.stop()
+        logged = [line for node in cluster.nodes.values() for line in whole_log(node).splitlines()]
+        confirmations = [line for line in logged if "confirm_backup" in line]
+        assert confirmations
+        assert all("PERMISSION_DENIED" in line for line in confirmations)
+
+
+def test_wait_names_a_restored_bank_that_has_taken_over_and_then_the_fork(tmp_path, in_folder, patience):
+    with LocalCluster(tmp_path / "cluster", nodes=1, settings=BACKED_UP) as cluster:
+        cluster.start()
+        with cluster.client(timeout_s=GIVE_UP_S) as bank, shipping(cluster, in_folder):
+            open_accounts(bank)
+            bank.backup.wait()
+            Archive(in_folder).restore(tmp_path / "restored")
+            run(tmp_path / "restored", in_folder)
+            with pytest.raises(BankReplaced) as raised:
+                bank.backup.wait()
+            assert str(tmp_path) not in str(raised.value)  # A tenant may be the caller.
+            pay(bank)
+            with pytest.raises(ArchiveForked):
+                bank.backup.wait()
