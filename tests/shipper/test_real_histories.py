@@ -7,9 +7,9 @@ from functools import partial
 
 import pytest
 
-from bankd import NO_FLOOR, open_bank
+from bankd import NO_FLOOR, Stale, open_bank
 from bankd.backup import Archive
-from bankd.errors import ArchiveForked, BankReplaced
+from bankd.errors import ArchiveForked, BankReplaced, OutcomeUnknown, Unavailable
 from tests import ROOT
 from tests.bankctl.harness import bankctl
 from tests.shipper.copy_model import CopyModel
@@ -102,11 +102,18 @@ def test_a_copy_over_a_refused_folder_opens(folder, in_folder, tmp_path):
     assert run(folder, in_folder) == Archive(in_folder).check().index
 
 
+@pytest.fixture(params=[True, False], ids=["backup_wait", "default"])
+def waits(request):
+    return request.param
+
+
 @pytest.fixture
-def start(folder, archive, tmp_path, monkeypatch):
+def start(folder, archive, waits, tmp_path, monkeypatch):
     """A function that starts an instance on a disk, with the manual's code. Each instance repeats its set-up."""
     section = (ROOT / "docs/operate/backup.md").read_text().partition("## Run on disks that do not last")[2]
     code = re.search(r"```python\n(.*?)```", section, re.DOTALL)[1].replace("s3://acme/bank", archive)
+    assert "backup_wait=True, " in code
+    code = code if waits else code.replace("backup_wait=True, ", "")
     monkeypatch.setattr("bankd.open_bank", partial(open_bank, backup_interval_s=60, timeout_s=GIVE_UP_S))
 
     def start(disk):
@@ -159,7 +166,7 @@ def test_a_rollback_to_the_stopped_instance_has_the_payments_of_both(start, arch
 def test_a_rollback_leaves_a_folder_alone_that_a_person_must_decide_on(start, archive, tmp_path, why):
     start("old").close()
     if why == "an unshipped write":
-        with open_bank(tmp_path / "old/my-bank") as bank:
+        with open_bank(tmp_path / "old/my-bank", backup_wait=False) as bank:
             pay(bank)
     start("new").close()
     if why == "a keep":
@@ -169,8 +176,63 @@ def test_a_rollback_leaves_a_folder_alone_that_a_person_must_decide_on(start, ar
     assert [path.name for path in (tmp_path / "old").iterdir()] == ["my-bank"]
 
 
+def assert_replaced(bank, tx_id):
+    """The first write learns of the other instance only when it is in this bank's log."""
+    with pytest.raises((OutcomeUnknown, Unavailable), match="has been replaced"):
+        pay(bank, tx_id)
+    for call in (partial(pay, bank), partial(bank.get_balance, "bob")):
+        with pytest.raises(Unavailable) as refused:
+            call()
+        assert refused.value.reason == "BANK_REPLACED"
+
+
 @pytest.mark.faults
-def test_instances_that_overlap_end_as_the_manual_says(start):
+@pytest.mark.parametrize("waits", [True])
+def test_of_two_instances_that_wait_only_one_goes_on(start, archive):
+    old = start("old")
+    pay(old)
+    new = start("new")
+    assert_replaced(old, "unanswered")
+    old.close()
+    pay(new, "unanswered")
+    restarted = start("old")
+    assert restarted.get_balance("bob").balance == 3
+    assert_replaced(new, "late")
+    assert Archive(archive).check().ok
+
+
+@pytest.mark.faults
+@pytest.mark.parametrize("waits", [True])
+def test_a_rehearsal_with_the_real_archive_stops_production_until_a_keep(start, archive, tmp_path):
+    production = start("production")
+    Archive(archive).restore(tmp_path / "drill")
+    run(tmp_path / "drill", archive)
+    assert_replaced(production, "unanswered")
+    production.close()
+    Archive(archive).keep_folder(tmp_path / "production/my-bank")
+    production = start("production")
+    pay(production, "unanswered")
+    assert production.get_balance("bob").balance == 2
+
+
+@pytest.mark.faults
+@pytest.mark.parametrize("waits", [True])
+def test_a_copy_of_the_folder_answers_stale_reads_until_the_manual_ends_its_mode(start, tmp_path, monkeypatch):
+    start("real").close()
+    monkeypatch.chdir(shutil.copytree(tmp_path / "real", tmp_path / "copy"))
+    with open_bank("my-bank", timeout_s=GIVE_UP_S) as bank:
+        with pytest.raises(Unavailable, match="no process ships"):
+            pay(bank)
+        assert bank.get_balance("bob", read=Stale()).balance == 1
+    section = (ROOT / "docs/operate/backup.md").read_text().partition("### End the mode")[2]
+    exec(re.search(r"```python\n(.*?)```", section, re.DOTALL)[1], {"open_bank": open_bank})
+    with open_bank("my-bank") as bank:
+        pay(bank)
+
+
+@pytest.mark.faults
+@pytest.mark.parametrize("waits", [False])
+def test_instances_that_overlap_without_backup_wait_end_as_the_manual_says(start):
     idle = start("idle")
     idle.backup.wait()
     serving = start("serving")
