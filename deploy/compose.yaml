@@ -15,7 +15,9 @@ x-node: &node
   <<: *bank
   depends_on:
     setup: {condition: service_completed_successfully}
-  environment: # for `docker compose exec n1 bankctl`
+  environment:
+    BANKD_CLUSTER__BACKED_UP: "true" # The service `backup` ships, so clients can call bank.backup.wait.
+    # For `docker compose exec n1 bankctl`:
     BANKCTL_ENDPOINTS: bank://n1,n2,n3/main # BANKCTL_CLUSTER would refuse a copy with another name in `--data`
     BANKCTL_CA: certs/ca.pem
     BANKCTL_TOKEN_FILE: admin.token
