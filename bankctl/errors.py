@@ -124,6 +124,8 @@ def exit_code(error: BankError) -> Exit:
     return next((exit_ for error_class, exit_ in EXITS if isinstance(error, error_class)), fallback)
 
 
+# The reasons with which a bank that has `backup_wait` refuses a call.
+BACKUP_REASONS: Final = ("NO_BACKUP", "BACKUP_BEHIND", "BANK_REPLACED", "ARCHIVE_FORKED")
 # What to do next, by reason.
 HINTS_BY_REASON: Final[Mapping[str, str]] = {
     "CHANGE_IN_PROGRESS": "wait for it; if it does not end, bankctl cluster status shows which node is missing",
@@ -247,7 +249,7 @@ def hint_of(error: BankError, code: Exit, noun: str) -> str:
         )
     if isinstance(error, errors.AccountExists) and "account" in error.metadata:
         return f"see: {shell_command('bankctl account show', error.metadata['account'])}"
-    if error.reason in ("CLUSTER_VERSION_TOO_LOW", "BANK_REPLACED"):  # the node's message says what to do
+    if error.reason in ("CLUSTER_VERSION_TOO_LOW", *BACKUP_REASONS):  # the node's message says what to do
         return ""
     return HINTS_BY_REASON.get(error.reason) or HINTS.get(code, "")
 

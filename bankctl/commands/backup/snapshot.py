@@ -29,7 +29,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import attrs
 
 from bankctl.commands.cluster.status import ask_nodes, node_named
-from bankctl.errors import CommandFailed, Reached, failure_of, usage
+from bankctl.errors import BACKUP_REASONS, CommandFailed, Reached, failure_of, usage
 from bankctl.printing.columns import BYTES, INT, TEXT, TIME, YES_NO, Column, Row, to_the_millisecond
 from bankctl.printing.output import Record, one_line
 from bankctl.session.command_context import QUORUM_S, CommandContext, Stopwatch
@@ -48,8 +48,6 @@ if TYPE_CHECKING:
     from bankd.core.ledger.spilled import HistoryFile
     from bankd.storage.replica.files import Found
 
-# The reasons with which a bank that has `backup_wait` refuses a read.
-WAITS_FOR_BACKUP: Final = ("NO_BACKUP", "BACKUP_BEHIND", "BANK_REPLACED", "ARCHIVE_FORKED")
 TAKEN: Final = (
     Column("node", TEXT),
     Column("index", INT),
@@ -191,9 +189,7 @@ def acknowledged_index(context: CommandContext) -> int:
     try:
         return context.last_index(QUORUM_S)
     except BankError as error:
-        if (
-            error.reason in WAITS_FOR_BACKUP
-        ):  # Such a bank has only one node, which has applied all acknowledged writes.
+        if error.reason in BACKUP_REASONS:  # Such a bank has one node, which has applied all acknowledged writes.
             return context.last_index(QUORUM_S, Stale())
         failure = failure_of(error)
         if failure.exit is not Exit.UNAVAILABLE:
