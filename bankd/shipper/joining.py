@@ -235,9 +235,10 @@ class Joiner:
         if isinstance(conflict, BankReplaced) and not is_asked_for:
             raise conflict  # A new timeline would compete with the bank that has replaced this one.
         comparison = yield from self._accept(comparison)
-        if comparison.has_backup_wait and not (yield from self._seal_predecessors(comparison)):
+        sealed = (yield from self._seal_predecessors(comparison)) if comparison.has_backup_wait else comparison
+        if sealed is None:
             return None
-        return (yield from self._begin(comparison, _reason(comparison, is_damaged)))
+        return (yield from self._begin(sealed, _reason(sealed, is_damaged)))
 
     def _has_damage(self, comparison: ArchiveComparison) -> bool:
         own = comparison.own
@@ -254,19 +255,22 @@ class Joiner:
             self._stalled = timeline.end.index, since_s
         return now_s < since_s + PATIENCE_S
 
-    def _seal_predecessors(self, comparison: ArchiveComparison) -> Work[bool]:
-        """End the timelines that a new one takes over from. Return False if one has changed since the comparison.
+    def _seal_predecessors(self, comparison: ArchiveComparison) -> Work[ArchiveComparison | None]:
+        """End the timelines that a new one takes over from. Return the updated comparison, or None if one has changed.
 
         Their bank may still be running, or a put of a killed process may be on its way. If such a write arrived after
         this bank's first one, the archive would have a fork.
         """
         predecessors = _predecessors(comparison)
         if not all((yield from together(*[self._seal(one) for one in predecessors if not one.is_sealed]))):
-            return False
+            return None
         # This bank lacks the writes of a timeline that it passes over. The other bank may have stored its first base
         # just before the seal, and confirmed those writes. After the seal, it can confirm nothing.
         passed_over = filter(comparison.passes_over, predecessors)
-        return not any((yield from together(*map(self._has_base, passed_over))))
+        if any((yield from together(*map(self._has_base, passed_over)))):
+            return None
+        timelines = [attrs.evolve(one, is_sealed=True) if one in predecessors else one for one in comparison.timelines]
+        return attrs.evolve(comparison, timelines=timelines)
 
     def _seal(self, timeline: Timeline) -> Work[bool]:
         serial = timeline.last_serial + 1 if timeline.last_serial else timeline.next_object  # as for any log object
@@ -407,7 +411,7 @@ def _earlier_ends(comparison: ArchiveComparison) -> tuple[Earlier, ...]:
     for timeline in comparison.timelines:
         # This bank was just restored, and the timeline had no base for that. If this bank has sealed it, its writes
         # can never be confirmed. They are given up, and a base that arrives late must not make a fork.
-        is_given_up = comparison.has_backup_wait and timeline in _predecessors(comparison)
+        is_given_up = comparison.has_backup_wait and timeline.is_sealed
         if comparison.passes_over(timeline) and not is_given_up:
             ends[timeline.number] = _before_writes_of(timeline, comparison)
             continue
@@ -420,7 +424,9 @@ def _earlier_ends(comparison: ArchiveComparison) -> tuple[Earlier, ...]:
         differs = lacks_writes or comparison.relations[number] is Relation.DIFFERS
         ends[number] = Earlier(
             number,
-            end.index,
+            # The index of a seal counts. Otherwise a damaged or pruned seal would look like a later write, and so like
+            # a fork. So would every seal to release 0.5.
+            timeline.next_object - 1,
             end.digest,
             differs,
             lacks_no_write=not (lacks_writes or is_guess),

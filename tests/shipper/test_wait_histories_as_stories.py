@@ -42,11 +42,6 @@ def test_a_restore_that_has_replayed_more_than_it_had_surveyed_gives_way(backup_
     assert teller.can_restore("b") == "yes"
 
 
-@pytest.mark.xfail(
-    strict=True,
-    raises=AssertionError,
-    reason="Catalog._last_object takes a seal that was just pruned for a damaged write",
-)
 def test_a_prune_that_deletes_a_seal_during_a_survey_shows_no_fork(backup_wait):
     teller = tell("run a; restore b; run b")
     world = teller.world
