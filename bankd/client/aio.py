@@ -83,7 +83,7 @@ class BankClient:
         self._driver = AioDriver(options, self._environment)
         self._options = options
         self.cluster = ClusterAdmin(self._driver, options)
-        self.backup = Backup(self._driver, options)
+        self.backup = Backup(options, driver=self._driver)
 
     @classmethod
     def from_url(cls, url: str, **overrides: object) -> Self:

@@ -2,7 +2,7 @@
 
 A *shipper* copies the bank's log to the *archive*, which is the backup's storage. An embedded bank (`bankd.embedded`)
 has its shipper in this process, and supplies a `LocalBackup`, to which the classes here forward. A cluster's shipper
-runs elsewhere, so its client waits at the leader (server/node/admission/backup_gate.py).
+runs elsewhere, so its client waits at the leader (server/node/replica_driver/backup_gate.py).
 """
 
 import time
@@ -15,7 +15,6 @@ import attrs
 from bankd.base.system.signal_errors import raise_if_from_signal_handler
 from bankd.client.core import cluster_calls
 from bankd.client.drivers.base import Driver
-from bankd.client.operations import run
 from bankd.client.toolkit.blocking import run_blocking
 from bankd.client.toolkit.options import ClientOptions
 from bankd.errors import TRY_LATER, ArchiveForked, BackupBehind, BankError, BankReplaced, NoBackup
@@ -50,8 +49,8 @@ class LocalBackup(Protocol):
 class _BackupCalls:
     """The base of `SyncBackup` and `Backup`. `local` is None unless the bank was opened with `backup=`."""
 
-    def __init__(self, driver: Driver, options: ClientOptions, local: LocalBackup | None = None) -> None:
-        self._driver = driver
+    def __init__(self, options: ClientOptions, local: LocalBackup | None = None, driver: Driver | None = None) -> None:
+        self._server = driver if options.local_node is None else None  # None for an embedded bank
         self._options = options
         self._local = local
 
@@ -63,9 +62,9 @@ class _BackupCalls:
             )
         return self._local
 
-    async def _wait_at_leader(self, timeout_s: float | None) -> None:
+    async def _wait_at_leader(self, server: Driver, timeout_s: float | None) -> None:
         try:
-            await run(self, cluster_calls.wait_for_backup(), timeout_s)
+            await server.run(cluster_calls.wait_for_backup(), self._options.limit_s(timeout_s))
         except BankError as error:
             raise_if_from_signal_handler(error)
             raise self._error_of_wait(error) from None
@@ -78,7 +77,7 @@ class _BackupCalls:
         if lacks_setting or error.reason in (NoBackup.reason, "METHOD_UNKNOWN"):
             return NoBackup(
                 "this server does not say that it has a backup (run `bankctl backup run` beside it, and set "
-                "cluster.backed_up = true on every node, which needs a release after 0.11)"
+                "cluster.backed_up = true on every node, which needs release 0.12.0 or later)"
             )
         for conflict in (ArchiveForked, BankReplaced):
             if error.reason == conflict.reason:
@@ -115,8 +114,8 @@ class SyncBackup(_BackupCalls):
           ArchiveForked: another bank ships to the archive, so a restore may give that bank's history.
           BankReplaced: another bank has taken this one's place, for example by a restore or by `bankctl backup keep`.
         """
-        if self._options.local_node is None:
-            run_blocking(self._wait_at_leader(timeout_s))
+        if self._server is not None:
+            run_blocking(self._wait_at_leader(self._server, timeout_s))
             return
         with self._pauses(timeout_s) as pauses:
             for pause_s in pauses:
@@ -133,8 +132,8 @@ class Backup(_BackupCalls):
     async def wait(self, timeout_s: float | None = None) -> None:
         import anyio  # A blocking program loads no anyio.
 
-        if self._options.local_node is None:
-            await self._wait_at_leader(timeout_s)
+        if self._server is not None:
+            await self._wait_at_leader(self._server, timeout_s)
             return
         with self._pauses(timeout_s) as pauses:
             for pause_s in pauses:

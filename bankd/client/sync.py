@@ -104,7 +104,7 @@ class SyncBankClient:
         self._driver = SyncDriver(options)
         self._options = options
         self.cluster = SyncClusterAdmin(self._driver, options)  # the calls for operators
-        self.backup = SyncBackup(self._driver, options)
+        self.backup = SyncBackup(options, driver=self._driver)
 
     @classmethod
     def from_url(cls, url: str, **overrides: object) -> Self:

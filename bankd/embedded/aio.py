@@ -25,7 +25,7 @@ class EmbeddedBank(BankClient):
         super().__init__(node.address, local_node=node, **options)
         self._node = node
         self._backup = backup
-        self.backup = Backup(self._driver, self._options, backup)
+        self.backup = Backup(self._options, backup)
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None

@@ -266,8 +266,8 @@ class SharedNode(ManagedNode):
             raise HandshakeRefused(_not_retryable(bank_is_older(self._folder)))
         if self.backup_wait and not hello.features & Feature.BACKUP_WAIT:
             message = (
-                f"{self.host}, runs {hello.software}, which would answer before the backup has a write; nothing was "
-                "sent (backup_wait=True needs a newer release in each process that opens the folder: stop that process)"
+                f"it runs {hello.software}, which would answer before the backup has a write; nothing was sent "
+                "(stop that process: backup_wait=True needs 0.12.0 or later in each process that opens the folder)"
             )
             raise HandshakeRefused(Refusal(Code.FAILED_PRECONDITION, PROGRAM_TOO_OLD, message))
 

@@ -19,7 +19,7 @@ class SyncEmbeddedBank(SyncBankClient):
         self._node = node
         node.wants_inbox = True  # Blocking calls can use an in-process queue instead of a socket (inbox.py).
         self._backup = backup  # runs the continuous backup, if there is one
-        self.backup = SyncBackup(self._driver, self._options, backup)  # the application's interface to it
+        self.backup = SyncBackup(self._options, backup)  # the application's interface to it
         if backup is not None:
             weakref.finalize(self.backup, backup.note_dropped)
 

@@ -35,7 +35,7 @@ from bankd.storage.replica.backup_folder import FIRST_PART, Fetch
 from bankd.storage.snapshots.format import SnapshotHeader, decode_header
 from bankd.storage.snapshots.reader import check_bytes
 from bankd.types import LINEARIZABLE, LegKind, ReadMode, Stale
-from bankd.wire.operator_calls import ConfirmBackup
+from bankd.values.backup_tickets import ConfirmBackup
 
 T = TypeVar("T")
 

@@ -9,7 +9,7 @@ from typing import NamedTuple, Protocol
 from bankd.core.ledger.queries import NO_ENTRIES as NO_ENTRIES
 from bankd.core.ledger.queries import LogPage
 from bankd.core.ledger.spilled import HistoryFile
-from bankd.wire.operator_calls import ConfirmBackup
+from bankd.values.backup_tickets import ConfirmBackup
 
 
 class State(NamedTuple):

@@ -1,4 +1,4 @@
-"""Serve the calls that wait for the backup in a node (server/node/admission/backup_gate.py).
+"""Serve the calls that wait for the backup in a node (server/node/replica_driver/backup_gate.py).
 
 The node has tickets of its own. The job `poll` turns each into a ticket of the shipper (core.py), and the job `confirm`
 tells the node when the shipper has answered that. They are two jobs, because a poll waits at the node for up to a
@@ -21,7 +21,7 @@ from bankd.shipper.health import describe
 from bankd.shipper.shipment import GOALS_MAX
 from bankd.shipper.source import Clocks, LogSource
 from bankd.storage.replica.jobs import Work, io_step
-from bankd.wire.operator_calls import ConfirmBackup
+from bankd.values.backup_tickets import ConfirmBackup
 
 PAUSE_S: Final = 0.5  # between two polls that do not wait at the node
 PROBLEM_BYTES_MAX: Final = 1500  # A request must be short.

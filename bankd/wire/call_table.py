@@ -36,6 +36,7 @@ from bankd.core.ledger.validation import validate_time
 from bankd.errors import Refusal
 from bankd.pb import bank_pb2, cluster_pb2, ledger_pb2
 from bankd.types import LegKind
+from bankd.values.backup_tickets import BackupTicket, ConfirmBackup, WaitForBackup
 from bankd.wire import operator_calls, reads, turnover
 from bankd.wire.by_name import NOTHING, Converter
 from bankd.wire.frames import FRAME_BYTES_MAX
@@ -508,8 +509,8 @@ _ROWS: Final = (
     Rpc(
         Method.WAIT_FOR_BACKUP,
         Access.READ,
-        operator_calls.WaitForBackup,
-        operator_calls.BackupTicket,
+        WaitForBackup,
+        BackupTicket,
         needs_leader=True,
         tenant_fields="",
         is_shown_whole=True,
@@ -517,8 +518,8 @@ _ROWS: Final = (
     Rpc(
         Method.CONFIRM_BACKUP,
         Access.OPERATE,  # callers pay out on its word
-        operator_calls.ConfirmBackup,
-        operator_calls.BackupTicket,
+        ConfirmBackup,
+        BackupTicket,
         needs_leader=True,
     ),
 )

@@ -1,4 +1,4 @@
-"""Request types and response checks for the operator RPCs. The public response types are in `bankd/status.py`.
+"""Request types and response checks for the operator RPCs. The response types are in `bankd/status.py`.
 
 A part of a snapshot is raw bytes of its file. Only the whole file can be verified (bankd/storage/snapshots/format.py),
 which the reader does at the end. This module checks that a part belongs to the requested file, and that the reader
@@ -20,9 +20,6 @@ from bankd.wire.protobuf import parse
 
 # A quarter of the largest frame; on a connection of its own, it delays no other response.
 PART_BYTES_MAX: Final = 1 << 20
-# The metadata key of a refused write that says what is wrong with the backup. If the outcome of the write stays
-# unknown, the client repeats that text in its own error.
-BACKUP_CAUSE_KEY: Final = "backup"
 
 
 @attrs.frozen
@@ -74,29 +71,6 @@ class ReadSnapshot:
     index: LogIndex  # 0: the newest intact snapshot, and `term` is ignored
     term: Term
     offset: int
-
-
-@attrs.frozen
-class WaitForBackup:
-    pass
-
-
-@attrs.frozen
-class ConfirmBackup:
-    """A shipper's confirmation of a ticket, or its poll for a new one. proto/cluster.proto explains the fields."""
-
-    confirmed: int = 0
-    known: int = 0
-    is_standby: bool = False
-    reason: str = ""
-    problem: str = ""
-
-
-@attrs.frozen
-class BackupTicket:
-    """The response to WaitForBackup and ConfirmBackup."""
-
-    number: int
 
 
 def encode_change(add: Iterable[Newcomer], remove: Iterable[NodeId], *, is_dry: bool) -> bytes:

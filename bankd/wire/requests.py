@@ -46,6 +46,7 @@ from bankd.types import (
     AccountId,
     NodeId,
 )
+from bankd.values.backup_tickets import ConfirmBackup, WaitForBackup
 from bankd.values.classes import value_class
 from bankd.wire import commands
 from bankd.wire.call_table import RPCS, Rpc, load_function
@@ -55,7 +56,6 @@ from bankd.wire.frames import REQUEST_BYTES_MAX
 from bankd.wire.methods import Feature, Method
 from bankd.wire.operator_calls import (
     ChangeMembers,
-    ConfirmBackup,
     GetDigest,
     GetMembers,
     GetNodeStatus,
@@ -63,7 +63,6 @@ from bankd.wire.operator_calls import (
     TransferLeadership,
     TriggerSnapshot,
     UpgradeCluster,
-    WaitForBackup,
 )
 from bankd.wire.protobuf import ADDRESS_BYTES_MAX, is_address, parse
 from bankd.wire.reads import Read, check_account, decode_read_mode, needed_mode

@@ -8,74 +8,32 @@ from functools import partial
 import anyio
 import pytest
 
-from bankd import Stale, TransferRequest, open_bank, open_bank_async
+from bankd import TransferRequest, open_bank, open_bank_async
 from bankd.backup import Archive
 from bankd.client import SyncBankClient
 from bankd.embedded import backup
 from bankd.errors import (
     TRY_LATER,
-    ArchiveUnreachable,
     ArchiveUnusable,
     BankError,
     BankReplaced,
     OutcomeUnknown,
     Unavailable,
 )
-from bankd.server.node.admission import backup_gate
+from bankd.server.node.replica_driver import backup_gate
 from bankd.shipper import threads
 from bankd.storage.archive.folder_store import FolderStore
 from bankd.storage.files import wait_note
 from bankd.types import AtLeast, Bounded
 from tests.bankctl.harness import bankctl
+from tests.embedded.backup_wait import SHORT_S, pay_in_vain, stale_balance, waiting
+from tests.embedded.backup_wait import _patient_gate as _patient_gate
+from tests.embedded.backup_wait import store as store
 from tests.embedded.helpers import balances, free_address, on_both_loops, opened
 from tests.shipper.harness import REQUESTS, ends, pay, restored_ids
 from tests.waiting import GIVE_UP_S, wait_until
 
-SHORT_S = 0.6  # the timeout of a call that must fail
-waiting = partial(opened, backup_wait=True)
 slow = pytest.mark.slow
-
-
-class Store:
-    """Faults of every archive in a folder."""
-
-    def __init__(self, monkeypatch):
-        self.is_down = False
-        self.before_put = lambda name: None
-        for method in "create", "replace", "get", "listing":
-            monkeypatch.setattr(FolderStore, method, self._faulty(method, getattr(FolderStore, method)))
-
-    def _faulty(self, method, real):
-        def request(store, name, *more):
-            if self.is_down:
-                raise ArchiveUnreachable("the store is down")
-            if method == "create":
-                self.before_put(name)
-            return real(store, name, *more)
-
-        return request
-
-
-@pytest.fixture
-def store(monkeypatch):
-    monkeypatch.setattr(threads, "RETRY_S_MAX", 0.1)
-    return Store(monkeypatch)
-
-
-@pytest.fixture(autouse=True)
-def _patient_gate(monkeypatch):
-    """A busy machine must not make the node miss its shipper."""
-    monkeypatch.setattr(backup_gate, "NO_SHIPPER_S", GIVE_UP_S)
-
-
-def stale_balance(bank):
-    return bank.get_balance("bob", read=Stale()).balance
-
-
-def pay_in_vain(bank, tx_id="lost"):
-    with pytest.raises(OutcomeUnknown) as raised:
-        bank.transfer("ann", "bob", 1, tx_id=tx_id, timeout_s=SHORT_S)
-    return str(raised.value)
 
 
 def test_each_kind_of_write_is_in_the_archive_when_it_is_answered(folder, archive, caplog):
@@ -283,7 +241,7 @@ def test_stopped_bank_refuses_calls_and_still_serves_its_backup_commands(folder,
         refused = on_folder(*words)
         assert refused.exit == 5, refused.err
         assert all(advice in refused.err for advice in ("NO_BACKUP", "--read stale", "backup_wait=False"))
-        assert "backup run" not in refused.err
+        assert not any(advice in refused.err for advice in ("backup run", "--endpoints"))
     for words in (
         ("balance", "bob", "--read", "stale"),
         ("history", "bob", "--read", "stale"),

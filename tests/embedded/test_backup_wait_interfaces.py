@@ -15,10 +15,10 @@ from bankd.errors import TRY_LATER
 from bankd.local import answers
 from bankd.pb import bank_pb2, bank_pb2_grpc
 from bankd.sql.sqlalchemy import Outbox, add_tables
+from tests.embedded.backup_wait import SHORT_S, pay_in_vain, stale_balance, waiting
+from tests.embedded.backup_wait import _patient_gate as _patient_gate
+from tests.embedded.backup_wait import store as store
 from tests.embedded.helpers import free_address
-from tests.embedded.test_backup_wait import SHORT_S, pay_in_vain, stale_balance, waiting
-from tests.embedded.test_backup_wait import _patient_gate as _patient_gate
-from tests.embedded.test_backup_wait import store as store
 from tests.shipper.harness import ends, python
 from tests.waiting import GIVE_UP_S, wait_until
 
@@ -91,7 +91,7 @@ def test_web_server_that_hosts_the_folder_answers_only_with_what_the_archive_has
 def test_served_folder_waits_for_backup_run_in_its_grpc_calls(folder, archive, tmp_path):
     waiting(folder, archive).close()
     address, grpc_address = free_address(), free_address()
-    serve = ["-m", "bankd", "serve", folder, f"--listen.address={address}", f"--listen.grpc={grpc_address}"]
+    serve = ["-m", "bankd", "serve", folder, f"--set=listen.address={address}", f"--set=listen.grpc={grpc_address}"]
     ship = ["-m", "bankctl", "--endpoints", address, "backup", "run", archive, "--interval=1h"]
     ann, bob = bank_pb2.AccountId(id="ann"), bank_pb2.AccountId(id="bob")
     with python(tmp_path / "node.log", *serve), grpc.insecure_channel(grpc_address) as channel:
@@ -99,7 +99,7 @@ def test_served_folder_waits_for_backup_run_in_its_grpc_calls(folder, archive, t
         wait_until("the node listens", lambda: answers(grpc_address))
 
         def transfer(tx_id):
-            request = bank_pb2.TransferRequest(**{"from": ann}, to=bob, amount=1, client_tx_id=tx_id)
+            request = bank_pb2.TransferRequest(**{"from": ann}, to=bob, amount=1, client_tx_id={"id": tx_id})
             try:
                 return stub.Transfer(request, timeout=GIVE_UP_S, wait_for_ready=True).index
             except grpc.RpcError as error:

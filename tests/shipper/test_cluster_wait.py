@@ -11,7 +11,7 @@ from bankd.client.toolkit.reads import NodeReader, confirm_backup
 from bankd.errors import ArchiveForked, BackupBehind, BankReplaced, NoBackup, NotAllowed, Unavailable
 from bankd.local import LocalCluster
 from bankd.server.auth.callers import hash_token
-from bankd.wire.operator_calls import ConfirmBackup
+from bankd.values.backup_tickets import ConfirmBackup
 from tests.faults.processes.harness.clusters import SETTINGS
 from tests.shipper.harness import ends, open_accounts, pay, run, shipping
 from tests.waiting import GIVE_UP_S, whole_log
@@ -83,9 +83,9 @@ def test_every_writer_may_wait_at_any_node_and_only_an_operator_may_confirm(tmp_
                         confirm_backup(bank, ConfirmBackup(confirmed=1), GIVE_UP_S)
                     for number, endpoint in enumerate(cluster.endpoints):
                         index = pay(bank, f"ann-{role}-{number}")
-                        bank.backup._driver = NodeReader(bank, endpoint)._driver  # Followers forward the call.
+                        bank.backup._server = NodeReader(bank, endpoint)._driver  # Followers forward the call.
                         bank.backup.wait()
-                        bank.backup._driver.close()
+                        bank.backup._server.close()
                         assert ends(in_folder)[-1] >= index
         cluster.stop()
         logged = [line for node in cluster.nodes.values() for line in whole_log(node).splitlines()]

@@ -17,7 +17,7 @@ from bankd.core.replica import refusals
 from bankd.errors import ArchiveForked, BankReplaced, Refusal
 from bankd.storage.archive.timelines import forks
 from bankd.storage.replica.jobs import run_steps
-from bankd.wire.operator_calls import WaitForBackup
+from bankd.values.backup_tickets import WaitForBackup
 from tests.shipper.wait_world import CALL_S, Node, Process, WaitWorld
 from tests.shipper.world import HANG_S_MAX, KEEP_S, REPEAT, Folder, S, new_notes, run_seeds, shrink_limits
 

@@ -9,7 +9,7 @@ from functools import partial
 import attrs
 
 from bankd.errors import ArchiveUnreachable, Code, NodeError, Refusal, Unavailable
-from bankd.server.node.admission.backup_gate import BackupGate
+from bankd.server.node.replica_driver.backup_gate import BackupGate
 from bankd.shipper.core import Shipper
 from bankd.shipper.health import Health
 from bankd.shipper.notes import Progress, RestoreNote

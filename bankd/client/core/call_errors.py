@@ -17,8 +17,8 @@ import attrs
 
 from bankd.client.core.retry_state import RetryState
 from bankd.errors import BankError, Code, DeadlineExceeded, OutcomeUnknown, Refusal, Unavailable
+from bankd.values.backup_tickets import BACKUP_CAUSE_KEY
 from bankd.wire.hello import PROGRAM_TOO_OLD
-from bankd.wire.operator_calls import BACKUP_CAUSE_KEY
 from bankd.wire.refusal_codec import to_error
 
 # These codes come from the ledger, or reject the request's content. So they are valid regardless of what earlier tries

@@ -24,12 +24,13 @@ from bankd.status import (
     SnapshotTaken,
 )
 from bankd.types import LogIndex, NodeId
+from bankd.values.backup_tickets import BackupTicket, ConfirmBackup, WaitForBackup
 from bankd.wire import operator_calls
 from bankd.wire.call_table import RPC_OF
 from bankd.wire.client_codec import decode_answer, encode_request
 from bankd.wire.hello import PROGRAM_TOO_OLD
 from bankd.wire.methods import Method
-from bankd.wire.operator_calls import BackupTicket, decode_snapshot_part, decode_snapshot_taken, snapshot_not_found
+from bankd.wire.operator_calls import decode_snapshot_part, decode_snapshot_taken, snapshot_not_found
 from bankd.wire.refusal_codec import to_error
 
 
@@ -75,10 +76,10 @@ def upgrade() -> ClientCall[ClusterVersion]:
 
 def wait_for_backup() -> ClientCall[BackupTicket]:
     """Build the call. It names no feature, because a client should not leave a node that lacks the setting."""
-    return _call(operator_calls.WaitForBackup(), _decoder_for(BackupTicket))
+    return _call(WaitForBackup(), _decoder_for(BackupTicket))
 
 
-def confirm_backup(request: operator_calls.ConfirmBackup) -> ClientCall[BackupTicket]:
+def confirm_backup(request: ConfirmBackup) -> ClientCall[BackupTicket]:
     return _call(request, _decoder_for(BackupTicket))._replace(traced=False)
 
 

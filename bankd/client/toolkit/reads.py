@@ -27,8 +27,8 @@ from bankd.core.ledger.queries import GetRows, LogPage, Query
 from bankd.errors import BankError
 from bankd.status import SnapshotTaken
 from bankd.types import Currency, ReadMode, TxId
+from bankd.values.backup_tickets import ConfirmBackup
 from bankd.wire.methods import Feature
-from bankd.wire.operator_calls import ConfirmBackup
 
 T = TypeVar("T")
 

@@ -30,11 +30,11 @@ from bankd.server.auth.tenants import WHOLE_BANK_DENIED, answer_as_seen, narrow,
 from bankd.server.node.io.replies import CallResult
 from bankd.status import NodeStatus
 from bankd.types import ROW_ID_CONFLICT, LogIndex, TimeNs
+from bankd.values.backup_tickets import BackupTicket
 from bankd.wire import client_codec as codec
 from bankd.wire.dry_run import METHODS
 from bankd.wire.frames import RESPONSE, Frame, FrameKind
 from bankd.wire.methods import Method
-from bankd.wire.operator_calls import BackupTicket
 from bankd.wire.reads import Read
 from bankd.wire.refusal_codec import decode_refusal, encode_refusal
 from bankd.wire.requests import Request, Write

@@ -33,13 +33,13 @@ from bankd.server.node.replica_driver.node import SHUTTING_DOWN, Node
 from bankd.server.node.replica_driver.view import mesh_status, node_status
 from bankd.server.turns.forwarding import LEADER_ONLY, check_forwarding
 from bankd.types import NodeId
+from bankd.values.backup_tickets import ConfirmBackup, WaitForBackup
 from bankd.values.classes import value_class
 from bankd.wire.call_table import RPCS
 from bankd.wire.frames import CHECKED, FLAG_HOPPED, REQUEST, Frame
 from bankd.wire.methods import DRY_RUN, WRITES, Method
 from bankd.wire.operator_calls import (
     ChangeMembers,
-    ConfirmBackup,
     GetDigest,
     GetMembers,
     GetNodeStatus,
@@ -47,7 +47,6 @@ from bankd.wire.operator_calls import (
     TransferLeadership,
     TriggerSnapshot,
     UpgradeCluster,
-    WaitForBackup,
 )
 from bankd.wire.peers.origins import join_checked
 from bankd.wire.reads import Read
@@ -295,7 +294,7 @@ class Session:
             case TriggerSnapshot():
                 calls.append(SnapshotCall(call, request.at_least, deadline_ns))
             case WaitForBackup() | ConfirmBackup():
-                node.backup_mode.take(call)
+                node.wait_for_backup(call)
             case ReadSnapshot():
                 node.read_snapshot(call, request)
             case GetNodeStatus():

@@ -37,7 +37,7 @@ from bankd.core.replica.effects import Result
 from bankd.errors import ArchiveForked, BackupBehind, BankReplaced, Code, NoBackup, Refusal
 from bankd.server.node.replica_driver.calls import PendingCall
 from bankd.types import Stale
-from bankd.wire.operator_calls import BACKUP_CAUSE_KEY, BackupTicket, ConfirmBackup
+from bankd.values.backup_tickets import BACKUP_CAUSE_KEY, BackupTicket, ConfirmBackup
 from bankd.wire.reads import Read
 from bankd.wire.requests import Request, Write
 

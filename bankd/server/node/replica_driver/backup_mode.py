@@ -1,0 +1,94 @@
+"""Decide whether a node waits for its backup, and switch its `BackupGate` (backup_gate.py) on and off.
+
+`backup_wait` is on while the folder has its note (storage/files/wait_note.py), or while a client is connected that has
+asked for the mode in its Hello. The second rule protects a process that has passed True if another one passes False,
+and so deletes the note. Only a node without peers can have the mode.
+"""
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final
+
+from bankd.errors import Code, NoBackup, Refusal
+from bankd.server.node.io.environment import Environment
+from bankd.server.node.io.replies import Replies
+from bankd.server.node.replica_driver.backup_gate import BackupGate
+from bankd.server.node.replica_driver.calls import PendingCall
+from bankd.storage.files import wait_note
+from bankd.storage.files.disk import OsDisk
+from bankd.values.backup_tickets import ConfirmBackup
+from bankd.wire.methods import Feature
+
+_NOT_BACKED_UP: Final = Refusal(Code.FAILED_PRECONDITION, NoBackup.reason, "cluster.backed_up is not set on the leader")
+
+
+class BackupMode:
+    """What one node is asked to wait for.
+
+    `start` is the number of this start of the node, and `is_backed_up` is the setting `cluster.backed_up`.
+    """
+
+    def __init__(
+        self,
+        gate: BackupGate,
+        environment: Environment,
+        folder: Path,
+        *,
+        start: int,
+        is_backed_up: bool,
+        has_peers: Callable[[], bool],
+    ) -> None:
+        self._gate = gate
+        self._folder = folder
+        self._start = start
+        self._is_backed_up = is_backed_up
+        self._has_peers = has_peers
+        self._is_on_disk = isinstance(environment.disk, OsDisk)
+        # The clients of a server must not be able to halt it. Those of an embedded bank may do anything anyway.
+        self._obeys_clients = environment.is_shared or not environment.owns_process
+        self._has_note = False
+        self._asking_clients: list[Replies] = []
+        # No client has been told of a write that the archive lacks. This carries over only from the previous start.
+        self._is_clean = self._is_on_disk and 0 < wait_note.read_clean_start(folder) == start - 1
+        self.read_note()
+
+    @property
+    def features(self) -> int:
+        """The bits for the node's Hello."""
+        return (Feature.BACKED_UP if self._is_backed_up else 0) | (Feature.BACKUP_WAIT if self._gate.is_on else 0)
+
+    def read_note(self) -> None:
+        """Look for the folder's note. A process that changes the note connects afterwards, which calls this."""
+        self._has_note = self._is_on_disk and not self._has_peers() and wait_note.exists(self._folder)
+        self.update()
+        self._write_note()
+
+    def keep_on_for(self, client: Replies) -> None:
+        """Turn the mode on until this client's connection has closed."""
+        if self._obeys_clients and not self._has_peers():
+            self._asking_clients.append(client)
+            self.update()
+
+    def update(self) -> None:
+        """Forget the clients that have left, and switch the gate."""
+        self._asking_clients = [client for client in self._asking_clients if not client.closed]
+        self._gate.switch(is_on=self._has_note or bool(self._asking_clients))
+        self._is_clean &= self._gate.is_on
+
+    def take(self, call: PendingCall) -> Refusal | None:
+        """Pass a call of WaitForBackup or ConfirmBackup to the gate, or return why this node has no use for it."""
+        gate = self._gate
+        if isinstance(call.request, ConfirmBackup) and (self._is_backed_up or gate.is_on):
+            gate.confirm(call, call.request)
+            if gate.is_on and gate.is_confirmed and not self._is_clean:
+                self._is_clean = True
+                self._write_note()
+        elif self._is_backed_up:
+            gate.wait(call)
+        else:
+            return _NOT_BACKED_UP
+        return None
+
+    def _write_note(self) -> None:
+        if self._has_note:
+            wait_note.write_clean_start(self._folder, self._start if self._is_clean else 0)
