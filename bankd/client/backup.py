@@ -5,10 +5,13 @@ has its shipper in this process, and supplies a `LocalBackup`, to which the clas
 runs elsewhere, so its client waits at the leader (server/node/replica_driver/backup_gate.py).
 """
 
+import os
+import threading
 import time
-from collections.abc import Generator
+from collections.abc import Generator, Iterator
 from contextlib import closing
-from typing import Protocol
+from itertools import count
+from typing import Final, Protocol
 
 import attrs
 
@@ -20,6 +23,12 @@ from bankd.client.toolkit.options import ClientOptions
 from bankd.errors import TRY_LATER, ArchiveForked, BackupBehind, BankError, BankReplaced, NoBackup
 from bankd.values.json_result import Json, fields_json, json_result
 from bankd.wire.methods import Feature
+
+CALLS_MAX: Final = 4  # of WaitForBackup at once. With several, a waiter rarely has to let another call end first.
+# The other waiters poll at a twentieth of the time that they have waited so far, within these bounds.
+POLL_S_MIN: Final = 0.005
+POLL_S_MAX: Final = 0.1
+_NOT_STORED: Final = "the newest writes are not known to be in the backup, and were not undone"
 
 
 @json_result
@@ -46,6 +55,18 @@ class LocalBackup(Protocol):
     def status(self) -> BackupStatus: ...
 
 
+@attrs.define(eq=False)
+class _SharedWaits:
+    """Lets all waiters of a client share a few calls. Otherwise they would take the slots that its payments need."""
+
+    process: int = attrs.Factory(os.getpid)
+    # A call holds one of them. Unlike a Semaphore, a Lock cannot block a signal handler that waits, too.
+    slots: list[threading.Lock] = attrs.Factory(lambda: [threading.Lock() for _ in range(CALLS_MAX)])
+    numbers: Iterator[int] = attrs.Factory(lambda: count(1))  # Each waiter and each call takes one when it begins.
+    stored: int = 0  # the number of a call that has succeeded, which covers the waiters with lower numbers
+    problem: str = ""  # why the last call has failed
+
+
 class _BackupCalls:
     """The base of `SyncBackup` and `Backup`. `local` is None unless the bank was opened with `backup=`."""
 
@@ -53,6 +74,7 @@ class _BackupCalls:
         self._server = driver if options.local_node is None else None  # None for an embedded bank
         self._options = options
         self._local = local
+        self._waits = _SharedWaits()
 
     def _local_or_raise(self) -> LocalBackup:
         if self._local is None:
@@ -63,17 +85,41 @@ class _BackupCalls:
         return self._local
 
     async def _wait_at_leader(self, server: Driver, timeout_s: float | None) -> None:
+        """Wait until a call of WaitForBackup that has begun after this moment has succeeded, whoever has made it."""
+        if self._waits.process != os.getpid():  # The calls of a parent's threads never end in a forked child.
+            self._waits = _SharedWaits()
+        waits, limit_s = self._waits, self._options.limit_s(timeout_s)
+        number, began_s = next(waits.numbers), server.now()
+        while waits.stored < number:
+            waited_s = server.now() - began_s
+            if waited_s >= limit_s:
+                problem = waits.problem or f"the leader has not confirmed them within {limit_s:g} s"
+                raise BackupBehind(f"{_NOT_STORED}: {problem}")
+            if slot := next((slot for slot in waits.slots if slot.acquire(blocking=False)), None):
+                try:
+                    await self._call_leader(server, waits, limit_s - waited_s)
+                finally:
+                    slot.release()
+            else:
+                await server.sleep(min(max(waited_s / 20, POLL_S_MIN), POLL_S_MAX))
+
+    async def _call_leader(self, server: Driver, waits: _SharedWaits, timeout_s: float) -> None:
+        number = next(waits.numbers)
         try:
-            await server.run(cluster_calls.wait_for_backup(), self._options.limit_s(timeout_s))
+            await server.run(cluster_calls.wait_for_backup(), timeout_s)
         except BankError as error:
             raise_if_from_signal_handler(error)
+            waits.problem = str(error)
             raise self._error_of_wait(error) from None
+        # If two threads race here, the lower number may stay. A waiter then only makes a call of its own.
+        waits.stored, waits.problem = max(waits.stored, number), ""
 
     def _error_of_wait(self, error: BankError) -> Exception:
         """Translate the leader's refusal, or the client's own error, to what the wait of an embedded bank raises."""
         known = self._options.known
         is_closed = error.reason == "CLIENT_CLOSED"
-        lacks_setting = (known.has_reached_node or is_closed) and not known.has_seen(Feature.BACKED_UP)
+        has_backup = known.has_seen(Feature.BACKED_UP | Feature.BACKUP_WAIT)
+        lacks_setting = (known.has_reached_node or is_closed) and not has_backup
         if lacks_setting or error.reason in (NoBackup.reason, "METHOD_UNKNOWN"):
             return NoBackup(
                 "this server does not say that it has a backup (run `bankctl backup run` beside it, and set "
@@ -83,7 +129,7 @@ class _BackupCalls:
             if error.reason == conflict.reason:
                 return conflict(str(error))
         if isinstance(error, TRY_LATER) and not is_closed:
-            return BackupBehind(f"the newest writes are not known to be in the backup, and were not undone: {error}")
+            return BackupBehind(f"{_NOT_STORED}: {error}")
         return error
 
     def _pauses(self, timeout_s: float | None) -> closing[Generator[float, None, None]]:

@@ -106,7 +106,7 @@ def open_bank(
         problem, the logger "bankd.backup" warns.
       backup_interval_s: the seconds between two copies, from 0.1 to 3,600. The default is 1.
       backup_wait: whether the bank answers only with what the backup has, so that an acknowledged write outlives the
-        disk. Each write then waits for three requests to the store, and fails while the store is down. The folder
+        disk. Each write then waits for three round trips to the store, and fails while the store is down. The folder
         remembers True until you pass False, which needs no `backup`. A restored folder does not, so always pass it.
         Opening waits up to 60 seconds for the first snapshot of a restored bank.
       options: the arguments of `SyncBankClient`, such as `timeout_s`. `cluster` also gives a new bank its name.

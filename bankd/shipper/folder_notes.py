@@ -10,8 +10,8 @@ is wrong. A note that cannot be written is dropped, because a full disk is no re
 
 import os
 import socket
+from collections.abc import Callable
 from contextlib import suppress
-from hashlib import blake2b
 from pathlib import Path
 from typing import BinaryIO
 
@@ -26,7 +26,7 @@ from bankd.storage.archive import objects
 from bankd.storage.archive.objects import Framed, Point, Site
 from bankd.storage.files import shipper_files as files
 from bankd.storage.files import wait_note
-from bankd.storage.files.file_names import RESTORE_TIME, SHIPPER
+from bankd.storage.files.file_names import RESTORE_TIME
 from bankd.storage.files.framed_file import framed_bytes
 from bankd.storage.files.replaced_note import Replacement, read_replacement, write_replacement
 
@@ -62,13 +62,22 @@ class FolderNotes(ProcessNotes):
     """A shipper's notes on an archive, kept in the bank's folder.
 
     `location` is the archive's path or URL. `backup_wait` says that this process has asked for that mode, which then
-    applies even if the folder does not remember it. No file is made before the first note.
+    applies even if the folder does not remember it. `has_host_waited` returns whether the node has had the mode
+    whenever this process has reached it. No file is made before the first note.
     """
 
-    def __init__(self, location: str, folder: Path, *, backup_wait: bool = False) -> None:
+    def __init__(
+        self,
+        location: str,
+        folder: Path,
+        *,
+        backup_wait: bool = False,
+        has_host_waited: Callable[[], bool] = lambda: False,
+    ) -> None:
         super().__init__(location, folder)
+        self._has_host_waited = has_host_waited
         self._backup_wait = backup_wait
-        self.lock_path = folder / _file_name(location)
+        self.lock_path = folder / files.lock_name(location)
         self.run_path = self.lock_path.with_suffix(".run")
         self._folder = folder
         self._stem = self._find_stem()
@@ -141,7 +150,7 @@ class FolderNotes(ProcessNotes):
         """
         if self.restore_note is not None:
             return
-        name_in_0_5 = _file_name(os.path.realpath(self._location)) if _is_folder(self._location) else None
+        name_in_0_5 = files.lock_name(os.path.realpath(self._location)) if _is_folder(self._location) else None
         for stem, note in self._archive_notes().items():
             restore = note.restore
             if restore is None:
@@ -156,10 +165,14 @@ class FolderNotes(ProcessNotes):
                 self.restored_point = attrs.evolve(restore.start, seen_ns=restore.start.time_ns)
 
     def has_backup_wait(self) -> bool:
-        return self._backup_wait or wait_note.exists(self._folder)
+        return self._backup_wait or (wait_note.exists(self._folder) and self._is_awaited_archive())
+
+    def _is_awaited_archive(self) -> bool:
+        return wait_note.awaited_archive(self._folder) == self.lock_path.name
 
     def has_no_early_answer(self) -> bool:
-        return bool(wait_note.read_clean_start(self._folder))
+        # A node of an older release answers early, and leaves the note as it was.
+        return self._is_awaited_archive() and self._has_host_waited() and bool(wait_note.read_clean_start(self._folder))
 
     def is_running(self) -> bool:
         return files.is_locked(self.run_path)
@@ -219,10 +232,6 @@ def _read_note(kind: type[Framed], path: Path) -> Framed | None:
         data = file.read(min(os.fstat(file.fileno()).st_size, files.NOTE_BYTES_MAX))
         return objects.decode(kind, path.name, data[: framed_bytes(data)])
     return None
-
-
-def _file_name(location: str) -> str:
-    return f"{SHIPPER}{blake2b(os.fsencode(location), digest_size=4).hexdigest()}"
 
 
 def _is_folder(location: str) -> bool:

@@ -12,6 +12,8 @@ from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar
 
+import attrs
+
 from bankd.client import ChangesPage, SyncBankClient
 from bankd.client.toolkit.options import ONE_TRY
 from bankd.client.toolkit.reads import (
@@ -53,7 +55,7 @@ class Nodes:
     Several threads may read the log concurrently, but only one at a time may fetch files.
 
     `endpoints` are the nodes to fetch from, by default all that the client knows. `at_most_s` gets the timeout of each
-    call that fetches a file, and may return a shorter one.
+    call that fetches a file, and may return a shorter one. `archive` names the shipper's archive in its confirmations.
     """
 
     def __init__(
@@ -61,7 +63,9 @@ class Nodes:
         bank: SyncBankClient,
         endpoints: Sequence[str] = (),
         at_most_s: Callable[[float], float] = lambda limit_s: limit_s,
+        archive: str = "",
     ) -> None:
+        self._archive = archive
         self._bank = bank
         self._given_endpoints = endpoints
         self._at_most_s = at_most_s
@@ -160,7 +164,7 @@ class Nodes:
 
     def confirm_backup(self, request: ConfirmBackup) -> int | None:
         try:
-            return confirm_backup(self._bank, request, CONFIRM_S)
+            return confirm_backup(self._bank, attrs.evolve(request, archive=self._archive), CONFIRM_S)
         except BankError as error:
             if error.reason not in (NoBackup.reason, "METHOD_UNKNOWN"):
                 raise

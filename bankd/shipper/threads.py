@@ -31,6 +31,7 @@ from bankd.shipper.waiters import Waiters
 from bankd.storage.archive.catalog import Catalog
 from bankd.storage.archive.fetching import take_step
 from bankd.storage.archive.store import Store
+from bankd.storage.files.shipper_files import lock_name
 from bankd.storage.replica.jobs import Work, run_steps
 
 POLL_S: Final = 0.1  # between two rounds of a job that had nothing more to do
@@ -79,7 +80,7 @@ class RunningShipper:
         may_ship: Callable[[], bool] = lambda: True,
         repair: bool = False,
     ) -> None:
-        self._nodes = Nodes(bank)
+        self._nodes = Nodes(bank, archive=lock_name(store.location))
         clocks = Clocks(real_monotonic, time.time_ns)
         self.core = Shipper(self._nodes, Catalog(store), clocks, notes, warn, interval_s, repair=repair)
         # The previous shipper's progress report says up to which state the archive can restore the bank. Carry that

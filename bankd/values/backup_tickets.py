@@ -27,6 +27,7 @@ class ConfirmBackup:
     is_standby: bool = False
     reason: str = ""
     problem: str = ""
+    archive: str = ""
 
 
 @attrs.frozen

@@ -1,30 +1,38 @@
 """`backup_wait=True` in a real embedded bank. tests/shipper/test_wait_histories.py tries the guarantee at random."""
 
+import asyncio
 import shutil
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from functools import partial
+from unittest.mock import patch
 
 import anyio
 import pytest
 
-from bankd import TransferRequest, open_bank, open_bank_async
+from bankd import Stale, TransferRequest, open_bank, open_bank_async
 from bankd.backup import Archive
-from bankd.client import SyncBankClient
+from bankd.base.system.os_files import lock_file
+from bankd.client import BankClient, SyncBankClient
 from bankd.embedded import backup
 from bankd.errors import (
     TRY_LATER,
+    ArchiveUnreachable,
     ArchiveUnusable,
     BankError,
     BankReplaced,
+    DataDirLocked,
     OutcomeUnknown,
     Unavailable,
 )
 from bankd.server.node.replica_driver import backup_gate
+from bankd.server.node.tasks import requests
 from bankd.shipper import threads
 from bankd.storage.archive.folder_store import FolderStore
 from bankd.storage.files import wait_note
 from bankd.types import AtLeast, Bounded
+from bankd.wire.methods import Method
 from tests.bankctl.harness import bankctl
 from tests.embedded.backup_wait import SHORT_S, pay_in_vain, stale_balance, waiting
 from tests.embedded.backup_wait import _patient_gate as _patient_gate
@@ -287,6 +295,119 @@ def test_client_that_has_passed_true_gets_no_early_answer_whatever_others_pass(f
             pay_in_vain(bank)
         pay(host)  # The mode has ended with its last client.
         store.is_down = False
+
+
+@slow
+def test_shipper_of_a_second_archive_confirms_nothing(folder, archive, store, tmp_path):
+    def fail_in_first_archive(store, *arguments):
+        if store.location == str(archive):
+            raise ArchiveUnreachable("the store is down")
+        return create(store, *arguments)
+
+    create, second = FolderStore.create, tmp_path / "second"
+    with waiting(folder, archive, shared=True) as bank, opened(folder, second, shared=True) as copier:
+        with patch.object(FolderStore, "create", fail_in_first_archive):
+            pay_in_vain(bank)
+            copier.backup.wait()
+            pay_in_vain(bank)
+        assert not copier._backup._shipping.notes.has_no_early_answer()
+        assert [pay(bank)] == ends(archive)
+
+
+@slow
+def test_mode_gets_another_archive_only_when_no_process_ships_to_the_first(folder, archive, tmp_path):
+    with waiting(folder, archive, shared=True) as bank:
+        with pytest.raises(DataDirLocked, match="ships to another archive"):
+            waiting(folder, tmp_path / "second", shared=True)
+        assert [pay(bank)] == ends(archive)
+    with waiting(folder, tmp_path / "second") as bank:
+        assert [pay(bank)] == ends(str(tmp_path / "second"))
+
+
+def test_of_two_processes_that_race_with_different_archives_the_later_gives_up(tmp_path):
+    def open_first_meanwhile(path):
+        with patch.object(wait_note, "_create", create):
+            lock_file(lock.fileno())
+            wait_note.create(tmp_path / "SHIPPER-1")
+        create(path)
+
+    create = wait_note._create
+    with (
+        open(tmp_path / "SHIPPER-1.run", "wb") as lock,
+        patch.object(wait_note, "_create", open_first_meanwhile),
+        pytest.raises(DataDirLocked),
+    ):
+        wait_note.create(tmp_path / "SHIPPER-2")
+    assert wait_note.awaited_archive(tmp_path) == "SHIPPER-1"
+
+
+@slow
+def test_watches_that_take_all_read_slots_do_not_stop_the_payments(folder, archive):
+    def watch():
+        with suppress(*TRY_LATER):
+            bank.list_changes(account="idle", after=position, wait_s=GIVE_UP_S)
+
+    with ThreadPoolExecutor(4) as watchers, waiting(folder, archive, settings={"limits.max_in_flight": 4}) as bank:
+        bank.create_account("idle")
+        position, node = bank.list_changes().position, bank._options.local_node._run._node
+        for _ in range(4):
+            watchers.submit(watch)
+        wait_until("the watches wait", lambda: node._change_waits.count == 4)
+        assert [bank.transfer("ann", "bob", 1, timeout_s=10).index] == ends(archive)
+        bank.transfer("ann", "idle", 1)
+
+
+@slow
+def test_client_at_the_port_may_wait_and_its_many_reads_show_no_later_write(folder, archive, store, monkeypatch):
+    async def read_at_once():
+        async with BankClient([address], timeout_s=GIVE_UP_S) as client:
+            await client.get_balance("bob", read=Stale())
+            return {read.balance for read in await asyncio.gather(*[client.get_balance("bob") for _ in range(50)])}
+
+    def hold_put(name):
+        puts.append(name)
+        may_put.acquire(timeout=GIVE_UP_S)
+
+    monkeypatch.setattr(backup_gate, "OVERDUE_S", GIVE_UP_S)
+    # Only gRPC reads share a bundle, and an embedded bank has no gRPC port.
+    monkeypatch.setattr(requests, "WRITES", {*requests.WRITES, Method.GET_BALANCE})
+    monkeypatch.setattr(requests.Connection, "_may_bundle", True)
+    puts, may_put = [], threading.Semaphore(0)
+    with waiting(folder, archive, listen=(address := free_address())) as bank, ThreadPoolExecutor(3) as callers:
+        with SyncBankClient([address], timeout_s=GIVE_UP_S) as client:
+            client.backup.wait()
+        node, store.before_put = bank._options.local_node._run._node, hold_put
+        try:
+            callers.submit(pay, bank)
+            wait_until("the first payment is on its way", lambda: puts)
+            reads = callers.submit(asyncio.run, read_at_once())
+            wait_until("the reads wait", lambda: node.bundled_balances + node.backup_gate._held_reads >= 50)
+            callers.submit(pay, bank)
+            wait_until("the second payment is applied", lambda: stale_balance(bank) == 2)
+            may_put.release()
+            assert reads.result() == {1}
+        finally:
+            may_put.release(100)
+
+
+@slow
+def test_outage_of_the_store_blames_no_host_and_a_retry_is_told_to_keep_its_id(folder, archive, store):
+    with waiting(folder, archive, shared=True), open_bank(folder, shared=True) as guest:
+        store.is_down = True
+        first = pay_in_vain(guest, "w1")
+        retry = bankctl("--data", str(folder), "--timeout", "1s", "transfer", "ann", "bob", "0.01", "--tx-id", "w1")
+        store.is_down = False
+    assert ("BACKUP_BEHIND" in first, "continue it or end it" in first) == (True, False)
+    assert "an earlier attempt may still take effect" in retry.err
+
+
+@slow
+def test_each_start_has_tickets_of_its_own(folder, archive):
+    def last_ticket():
+        with waiting(folder, archive) as bank:
+            return bank._options.local_node._run._node.backup_gate._last_ticket
+
+    assert abs(last_ticket() - last_ticket()) > 10**6
 
 
 @slow

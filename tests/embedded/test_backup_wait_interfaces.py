@@ -19,7 +19,7 @@ from tests.embedded.backup_wait import SHORT_S, pay_in_vain, stale_balance, wait
 from tests.embedded.backup_wait import _patient_gate as _patient_gate
 from tests.embedded.backup_wait import store as store
 from tests.embedded.helpers import free_address
-from tests.shipper.harness import ends, python
+from tests.shipper.harness import ends, pay, python
 from tests.waiting import GIVE_UP_S, wait_until
 
 pytestmark = pytest.mark.slow
@@ -27,13 +27,14 @@ pytestmark = pytest.mark.slow
 
 def test_watch_shows_a_write_only_when_the_archive_has_it_and_outlasts_the_outage(folder, archive, store):
     with waiting(folder, archive) as bank, ThreadPoolExecutor(1) as watcher:
-        changes = bank.watch("bob", after=bank.list_changes().position, timeout_s=SHORT_S)
+        changes = bank.watch("bob", after=bank.list_changes().position, timeout_s=3 * SHORT_S)
+        assert pay(bank) == next(changes).index  # A watch retries only once it has had its first page.
         seen = watcher.submit(lambda: (next(changes).index, ends(archive)))
         store.is_down = True
-        for _ in range(3):
+        for _ in range(4):  # longer than the watch's timeout
             pay_in_vain(bank)
-        assert not seen.done()
-        store.is_down = False
+        was_seen, store.is_down = seen.done(), False
+        assert not was_seen
         index, stored = seen.result(GIVE_UP_S)
         assert [index] <= stored
 

@@ -57,6 +57,27 @@ def test_wait_returns_with_the_write_in_the_archive_also_across_a_change_of_the_
             bank.backup.wait()
 
 
+def test_many_waiters_leave_their_client_room_for_payments_and_all_return(tmp_path, in_folder):
+    with LocalCluster(tmp_path / "cluster", nodes=1, settings=BACKED_UP) as cluster, ThreadPoolExecutor(40) as callers:
+        cluster.start()
+        with cluster.client(timeout_s=GIVE_UP_S) as bank:
+            open_accounts(bank)
+            waits = [callers.submit(bank.backup.wait) for _ in range(40)]
+            with pytest.raises(BackupBehind, match="not known to be in the backup"):
+                bank.backup.wait(timeout_s=0.5)
+            bank.transfer("ann", "bob", 1, timeout_s=10)
+            assert not any(wait.done() for wait in waits)
+
+            def pay_and_wait(_):
+                index = pay(bank)
+                bank.backup.wait()
+                return index <= ends(in_folder)[-1]
+
+            with shipping(cluster, in_folder, "--interval=1h"):
+                assert [wait.result() for wait in waits] == [None] * 40
+                assert all(callers.map(pay_and_wait, range(200)))
+
+
 def test_without_the_setting_there_is_no_backup_even_while_the_cluster_is_down(tmp_path, in_folder):
     with LocalCluster(tmp_path / "cluster", nodes=1, settings=SETTINGS) as cluster:
         cluster.start()

@@ -15,7 +15,7 @@ from bankctl.errors import CommandFailed, Failure, failure_of
 from bankctl.printing.columns import to_the_millisecond
 from bankctl.session.command_context import CommandContext
 from bankd.base.text.shell import shell_word
-from bankd.errors import BankError, IdConflict, TransferRefused
+from bankd.errors import TRY_LATER, BankError, IdConflict, TransferRefused
 
 # An id conflict lists the fields that differ by the ledger's names. This maps them to the names on the command line.
 # Fields that are not listed have the same name in both.
@@ -63,7 +63,10 @@ def before_sending(noun: str, tx_id: str | None) -> Iterator[None]:
         if tx_id is None:
             raise
         failure = failure_of(error)
-        raise CommandFailed(attrs.evolve(failure, message=f"{noun} {tx_id} was not sent: {failure.message}")) from None
+        message = f"{noun} {tx_id} was not sent: {failure.message}"
+        if isinstance(error, TRY_LATER):  # This may be the retry of a write whose outcome is unknown.
+            message += "; an earlier attempt may still take effect, so keep this id"
+        raise CommandFailed(attrs.evolve(failure, message=message)) from None
 
 
 def was_sent(error: TransferRefused) -> bool:

@@ -92,7 +92,7 @@ def deadline_error(request: RetryState | None, failure: Refusal | None, idempote
     connection, or is None.
     """
     if request is not None and request.outcome_unknown:
-        return outcome_unknown(idempotency_key, f"no answer in time: {_SEND_AGAIN}{_backup_cause(request.refusal)}")
+        return outcome_unknown(idempotency_key, f"no answer in time: {_SEND_AGAIN}{backup_cause(request)}")
     if request is not None and request.refusal is not None:
         return to_error(request.refusal)
     if failure is not None:
@@ -101,9 +101,9 @@ def deadline_error(request: RetryState | None, failure: Refusal | None, idempote
     return DeadlineExceeded(Refusal(Code.DEADLINE_EXCEEDED, "DEADLINE_EXCEEDED", message, retryable=True))
 
 
-def _backup_cause(refusal: Refusal | None) -> str:
+def backup_cause(request: RetryState | None) -> str:
     """Return the end of a message if the last try has failed because the node waits for its backup, or else ""."""
-    cause = "" if refusal is None else refusal.metadata.get(BACKUP_CAUSE_KEY, "")
+    cause = "" if request is None or request.refusal is None else request.refusal.metadata.get(BACKUP_CAUSE_KEY, "")
     return cause and f"; {cause}"
 
 

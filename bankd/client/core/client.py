@@ -46,6 +46,7 @@ from bankd.client.core import connection_failures
 from bankd.client.core.batches import AnyRow, BatchRow
 from bankd.client.core.call_errors import (
     ErrorFor,
+    backup_cause,
     closed_error,
     deadline_error,
     final_error,
@@ -566,7 +567,8 @@ class ClientCore:
         for request, pending in waiting:
             if pending.deadline <= now:
                 error = deadline_error(request, self._connection_failure(), pending.idempotency_key)
-                if self._shared_folder is not None:
+                # A host that has named the backup as the cause was not silent.
+                if self._shared_folder is not None and not backup_cause(request):
                     cause = self._shared_folder.explain_silence()
                     error = with_cause(error, cause, is_connected=self._connector.current is not None)
                 self._note_outage(error.refusal)

@@ -81,6 +81,11 @@ def may_wait_for_backup(bank: SyncBankClient) -> bool:
     return bank._options.known.has_seen(Feature.BACKED_UP | Feature.BACKUP_WAIT)
 
 
+def has_always_waited(bank: SyncBankClient) -> bool:
+    """Return whether the node has had `backup_wait` each time that this client has connected."""
+    return bank._options.known.has_always_seen(Feature.BACKUP_WAIT)
+
+
 def download_snapshot(
     bank: SyncBankClient,
     endpoint: str,

@@ -1,4 +1,4 @@
-"""The marker file by which a bank's folder remembers `backup_wait=True`.
+"""The marker files by which a bank's folder remembers `backup_wait=True`.
 
 The mode belongs to the folder, because a process that knows nothing of the backup may run the node, as `bankctl --data`
 does. The file's presence turns the mode on.
@@ -8,6 +8,10 @@ client has been told of a write that the archive lacks. The node writes the numb
 is so, and otherwise 0 or nothing. An older release ignores the file, and answers early. But it counts its starts,
 so the next start finds a number that is too old. The content is never synced, because an old number errs on the safe
 side, too.
+
+A second, empty file beside an archive's notes says that the mode waits for that archive. A folder can ship to several,
+and only the shippers of this one may confirm writes. Ending the mode leaves that file, because the mode can stay on for
+a process that has passed True.
 """
 
 import os
@@ -17,33 +21,78 @@ from typing import Final
 
 from bankd.base.system.file_errors import unwritable
 from bankd.base.system.os_files import sync_directory
+from bankd.errors import DataDirLocked
 from bankd.storage.files.file_names import WAIT
-from bankd.storage.files.shipper_files import open_shipper_file
+from bankd.storage.files.shipper_files import is_locked, open_shipper_file, shipper_files
 
 DIGITS: Final = 20  # Each number has the same length, so that it overwrites the previous one.
+_SUFFIX: Final = ".wait"
 
 
 def exists(folder: Path) -> bool:
     return os.path.lexists(folder / WAIT)
 
 
-def create(folder: Path) -> None:
-    """Create the file durably, unless it exists. Raises FileUnusable."""
-    try:
-        open_shipper_file(folder / WAIT).close()
-        sync_directory(folder)
-    except OSError as error:
-        raise unwritable(folder / WAIT, error) from error
+def create(lock_path: Path) -> None:
+    """Turn the mode on durably, for the archive with this lock file. Raises FileUnusable and DataDirLocked.
+
+    Each process creates its archive's file before it looks for others, and gives up if it finds one in use. So of two
+    racing processes with different archives, at most one opens the bank.
+    """
+    own = lock_path.with_suffix(_SUFFIX)
+    if _archive_files(own.parent) != [own]:
+        _refuse_running_rivals(own)  # Usually this refuses, and then the running shipper has not even paused.
+        _create(own)
+        try:
+            for rival in _refuse_running_rivals(own):
+                _delete(rival)
+        except DataDirLocked:
+            _delete(own)
+            raise
+    _create(own.with_name(WAIT))
 
 
 def delete(folder: Path) -> None:
-    """Delete the file durably, if it exists. Raises FileUnusable."""
+    """Turn the mode off durably. Raises FileUnusable."""
+    _delete(folder / WAIT)
+
+
+def awaited_archive(folder: Path) -> str | None:
+    """Return the `lock_name` of the archive that the mode waits for, if it is on. None means that none may confirm."""
+    files = _archive_files(folder)
+    return files[0].stem if len(files) == 1 else None
+
+
+def _archive_files(folder: Path) -> list[Path]:
+    return [path for path in shipper_files(folder) if path.suffix == _SUFFIX and path.name != WAIT]
+
+
+def _refuse_running_rivals(own: Path) -> list[Path]:
+    """Return the files of other archives. Raises DataDirLocked if a process ships to one of these."""
+    rivals = [path for path in _archive_files(own.parent) if path != own]
+    if any(is_locked(rival.with_suffix(suffix)) for rival in rivals for suffix in ("", ".run")):
+        raise DataDirLocked(
+            f"another process of {own.parent} ships to another archive, which backup_wait waits for (pass the same "
+            "backup= in each process; to change the archive, first stop them all)"
+        )
+    return rivals
+
+
+def _create(path: Path) -> None:
+    try:
+        open_shipper_file(path).close()
+        sync_directory(path.parent)
+    except OSError as error:
+        raise unwritable(path, error) from error
+
+
+def _delete(path: Path) -> None:
     try:
         with suppress(FileNotFoundError):
-            (folder / WAIT).unlink()
-            sync_directory(folder)
+            path.unlink()
+            sync_directory(path.parent)
     except OSError as error:
-        raise unwritable(folder / WAIT, error) from error
+        raise unwritable(path, error) from error
 
 
 def read_clean_start(folder: Path) -> int:

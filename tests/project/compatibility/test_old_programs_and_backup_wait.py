@@ -92,6 +92,17 @@ def test_write_of_an_old_release_keeps_a_replaced_folder_for_a_person(release_0_
     assert not raised.value.can_restore
 
 
+def test_write_of_an_old_host_that_still_runs_keeps_a_replaced_folder_too(release_0_11_0, folder, archive, tmp_path):
+    opened(folder, archive, backup_wait=True).close()
+    Archive(archive).restore(tmp_path / "new")
+    with old_worker(release_0_11_0, folder, tmp_path / "another archive") as pay_in_old:
+        pay_in_old()
+        opened(tmp_path / "new", archive, backup_wait=True).close()
+        with pytest.raises(BankReplaced) as raised:
+            opened(folder, archive, shared=True)
+    assert not raised.value.can_restore
+
+
 @pytest.mark.parametrize("release", ["release_0_11_0", pytest.param("release_0_5_0", marks=pytest.mark.nightly)])
 def test_old_release_restores_checks_and_continues_an_archive_with_seals(release, request, folder, archive, tmp_path):
     old = request.getfixturevalue(release)

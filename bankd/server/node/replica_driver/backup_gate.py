@@ -56,8 +56,9 @@ _MODE: Final = "with backup_wait, this bank answers only with what its backup ha
 _NO_SHIPPER: Final = Refusal(
     Code.UNAVAILABLE,
     NoBackup.reason,
-    f"{_MODE}, and no process ships it (to read anyway, use --read stale or read=Stale(); if this is the real bank, "
-    "start its program; if it is a copy, open it once with backup_wait=False and without backup=)",
+    f"{_MODE}, and no process ships it to that archive (to read anyway, use --read stale or read=Stale(); if this is "
+    "the real bank, start its program, which passes backup_wait=True; if it is a copy, open it once with "
+    "backup_wait=False and without backup=)",
 )
 
 

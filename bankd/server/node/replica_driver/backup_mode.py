@@ -2,7 +2,8 @@
 
 `backup_wait` is on while the folder has its note (storage/files/wait_note.py), or while a client is connected that has
 asked for the mode in its Hello. The second rule protects a process that has passed True if another one passes False,
-and so deletes the note. Only a node without peers can have the mode.
+and so deletes the note. Only a node without peers can have the mode. It counts only the confirmations of the archive
+that the folder names, because a restore reads that one, and not a second copy.
 """
 
 from collections.abc import Callable
@@ -20,6 +21,7 @@ from bankd.values.backup_tickets import ConfirmBackup
 from bankd.wire.methods import Feature
 
 _NOT_BACKED_UP: Final = Refusal(Code.FAILED_PRECONDITION, NoBackup.reason, "cluster.backed_up is not set on the leader")
+_OTHER_ARCHIVE: Final = Refusal(Code.FAILED_PRECONDITION, NoBackup.reason, "backup_wait waits for another archive")
 
 
 class BackupMode:
@@ -47,6 +49,7 @@ class BackupMode:
         # The clients of a server must not be able to halt it. Those of an embedded bank may do anything anyway.
         self._obeys_clients = environment.is_shared or not environment.owns_process
         self._has_note = False
+        self._archive: str | None = None  # whose shippers may confirm; None if the folder must be asked
         self._asking_clients: list[Replies] = []
         # No client has been told of a write that the archive lacks. This carries over only from the previous start.
         self._is_clean = self._is_on_disk and 0 < wait_note.read_clean_start(folder) == start - 1
@@ -60,6 +63,7 @@ class BackupMode:
     def read_note(self) -> None:
         """Look for the folder's note. A process that changes the note connects afterwards, which calls this."""
         self._has_note = self._is_on_disk and not self._has_peers() and wait_note.exists(self._folder)
+        self._archive = None
         self.update()
         self._write_note()
 
@@ -78,16 +82,23 @@ class BackupMode:
     def take(self, call: PendingCall) -> Refusal | None:
         """Pass a call of WaitForBackup or ConfirmBackup to the gate, or return why this node has no use for it."""
         gate = self._gate
-        if isinstance(call.request, ConfirmBackup) and (self._is_backed_up or gate.is_on):
+        if not self._is_backed_up and not gate.is_on:
+            return _NOT_BACKED_UP
+        if isinstance(call.request, ConfirmBackup):
+            if gate.is_on and not self._is_awaited(call.request.archive):
+                return _OTHER_ARCHIVE
             gate.confirm(call, call.request)
             if gate.is_on and gate.is_confirmed and not self._is_clean:
                 self._is_clean = True
                 self._write_note()
-        elif self._is_backed_up:
-            gate.wait(call)
         else:
-            return _NOT_BACKED_UP
+            gate.wait(call)
         return None
+
+    def _is_awaited(self, archive: str) -> bool:
+        if archive != self._archive:  # The folder may have chosen this archive since the last look.
+            self._archive = wait_note.awaited_archive(self._folder)
+        return archive == self._archive
 
     def _write_note(self) -> None:
         if self._has_note:

@@ -1,0 +1,110 @@
+"""The tickets and limits of the gate, one at a time. tests/shipper/test_wait_histories.py tries its guarantee."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from bankd.errors import Code, Refusal
+from bankd.server.node.replica_driver.backup_gate import ASK_AGAIN_S, NO_SHIPPER_S, STANDBY_AFTER_S, BackupGate
+from bankd.values.backup_tickets import ConfirmBackup
+from tests.shipper.wait_instances import READ, WRITE
+
+REPLACED = Refusal(Code.UNAVAILABLE, "BANK_REPLACED", "replaced")
+
+
+class Node:
+    """A gate with the mode on, whose start a shipper has confirmed."""
+
+    def __init__(self):
+        self.now_s = self.write_index = 0
+        self.gate = BackupGate(
+            first_ticket=100,
+            held_reads_max=2,
+            shows_problems=True,
+            write_index=lambda: self.write_index,
+            now_s=lambda: self.now_s,
+            answer=lambda call, result: setattr(call, "result", result),
+        )
+        self.gate.switch(is_on=True)
+        self.confirm(self.poll())
+
+    def call(self, request):
+        return SimpleNamespace(request=request, deadline_ns=10**15, result=None)
+
+    def hold(self, request):
+        self.write_index += request is WRITE
+        call = self.call(request)
+        assert self.gate.holds(call, "answer")
+        return call
+
+    def poll(self, **fields):
+        """Return the ticket that the poll gets at once, if any."""
+        self.gate.confirm(call := self.call(None), ConfirmBackup(**fields))
+        return call.result and call.result.number
+
+    def confirm(self, ticket, **fields):
+        assert ticket
+        self.poll(confirmed=ticket, **fields)
+
+    def wait(self, seconds, step_s=0.1):
+        for _ in range(round(seconds / step_s)):
+            self.now_s += step_s
+            self.gate.tick()
+
+
+@pytest.fixture
+def node():
+    return Node()
+
+
+@pytest.mark.parametrize("how", ["the mode ends and begins", "a note comes and goes"])
+def test_confirmation_from_before_a_new_beginning_counts_for_nothing(node, how):
+    node.hold(WRITE)
+    ticket = node.poll()
+    if how == "the mode ends and begins":
+        node.gate.switch(is_on=False), node.gate.switch(is_on=True)
+    else:
+        node.gate.set_replaced(REPLACED), node.gate.set_replaced(None)
+    node.confirm(ticket)
+    assert not node.gate.is_confirmed
+    node.confirm(node.poll())
+    assert node.gate.may_show_all
+
+
+def test_conflict_confirms_nothing_and_the_gate_asks_again(node):
+    write = node.hold(WRITE)
+    node.confirm(node.poll(), reason="ARCHIVE_FORKED")
+    assert (write.result.reason, node.gate.is_confirmed) == ("OUTCOME_UNKNOWN", False)
+    assert node.gate.check(READ).reason == "ARCHIVE_FORKED"
+    node.wait(ASK_AGAIN_S + 0.2)
+    node.confirm(node.poll())
+    assert node.gate.check(WRITE) is None
+
+
+def test_end_of_the_mode_leaves_no_call_waiting(node):
+    write = node.hold(WRITE)
+    node.gate.switch(is_on=False)
+    assert write.result.reason == "OUTCOME_UNKNOWN"
+
+
+def test_silent_shipper_stops_even_confirmed_reads_but_a_suspended_process_does_not(node):
+    node.wait(3600, step_s=3600)
+    assert node.gate.may_show_all
+    node.wait(NO_SHIPPER_S)
+    assert (node.gate.may_show_all, node.gate.check(READ).reason) == (False, "NO_BACKUP")
+
+
+def test_held_reads_are_limited_and_give_their_places_back(node):
+    for _ in range(2):
+        node.hold(WRITE)
+        *held, surplus = [node.hold(READ) for _ in range(3)]
+        assert surplus.result.reason == "BACKUP_BEHIND"
+        node.confirm(node.poll())
+        assert [read.result for read in held] == ["answer"] * 2
+
+
+def test_standby_shipper_gets_tickets_only_when_the_active_one_is_silent(node):
+    node.hold(WRITE)
+    assert not node.poll(is_standby=True)
+    node.wait(STANDBY_AFTER_S + 0.2)
+    assert node.poll(is_standby=True)
