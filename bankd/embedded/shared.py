@@ -48,6 +48,7 @@ from bankd.errors import (
     DataDirLocked,
     DataDirUnusable,
     HandshakeRefused,
+    NoBackup,
     NodeError,
     Refusal,
     Unavailable,
@@ -139,6 +140,7 @@ class SharedNode(ManagedNode):
         self.address = self._configure(identity).listen.advertise  # only a name: clients use `connect`
         self.clock_ns = time_of_day_ns
         self.on_connect: Callable[[], None] = lambda: None  # It is called under `forks.guard`.
+        self.awaited_archive = ""  # the archive that this opening has named for `backup_wait` (wait_note.py), if any
         self._folder = folder
         self._listens = bool(listen)
         self._timeout_s = timeout_s
@@ -154,6 +156,7 @@ class SharedNode(ManagedNode):
             if self._bank is _NotOpen.CLOSED:
                 self._host = _no_host_yet(self._folder)
                 self._bank = _NotOpen.OPENING
+                self.awaited_archive = ""
 
     def stop(self) -> Run | None:
         with forks.guard:
@@ -270,6 +273,10 @@ class SharedNode(ManagedNode):
                 "(stop that process: backup_wait=True needs 0.12.0 or later in each process that opens the folder)"
             )
             raise HandshakeRefused(Refusal(Code.FAILED_PRECONDITION, PROGRAM_TOO_OLD, message))
+        # A forked child holds no lock until its first call, so another process may have changed the archive.
+        if self.awaited_archive and wait_note.awaited_archive(self._folder) not in (None, self.awaited_archive):
+            message = "the folder now waits for another archive; nothing was sent (pass the same backup= everywhere)"
+            raise HandshakeRefused(Refusal(Code.FAILED_PRECONDITION, NoBackup.reason, message))
 
     def note_answer(self, method: Method, body: bytes) -> None:
         bank = self._bank

@@ -3,6 +3,7 @@
 import asyncio
 import shutil
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
@@ -16,6 +17,7 @@ from bankd.backup import Archive
 from bankd.base.system.os_files import lock_file
 from bankd.client import BankClient, SyncBankClient
 from bankd.embedded import backup
+from bankd.embedded.shipping import Shipping
 from bankd.errors import (
     TRY_LATER,
     ArchiveUnreachable,
@@ -322,6 +324,56 @@ def test_mode_gets_another_archive_only_when_no_process_ships_to_the_first(folde
         assert [pay(bank)] == ends(archive)
     with waiting(folder, tmp_path / "second") as bank:
         assert [pay(bank)] == ends(str(tmp_path / "second"))
+
+
+@slow
+def test_new_archive_must_confirm_what_the_old_one_had(folder, archive, store, tmp_path, monkeypatch):
+    def fail(name):
+        if "/" in name and "probe" not in name:
+            raise ArchiveUnreachable("the store is down")
+
+    monkeypatch.setattr(backup, "OPEN_BASE_S", 0.2)
+    with open_bank(folder, shared=True):
+        with waiting(folder, archive, shared=True) as bank:
+            pay(bank)
+        store.before_put = fail
+        with waiting(folder, tmp_path / "second", shared=True) as bank:
+            with pytest.raises(TRY_LATER):
+                bank.get_balance("bob", timeout_s=SHORT_S)
+            assert not wait_note.read_clean_start(folder)
+            store.before_put = lambda name: None
+            assert bank.get_balance("bob", timeout_s=GIVE_UP_S).balance == 1
+
+
+@slow
+def test_process_whose_archive_was_changed_behind_its_back_sends_nothing(folder, archive):
+    """A forked child is such a process until its first call."""
+    with waiting(folder, archive, shared=True) as bank:
+        [named] = set(folder.glob("*.wait")) - {folder / "SHIPPER-all.wait"}
+        named.rename(folder / "SHIPPER-0.wait")
+        with pytest.raises(BankError, match="waits for another archive"), bank._backup._new_client() as client:
+            client.transfer("ann", "bob", 1)
+
+
+@slow
+def test_folder_that_waits_for_another_archive_opens_with_a_warning(folder, archive, tmp_path, caplog):
+    waiting(folder, archive).close()
+    opened(folder, tmp_path / "second").close()
+    assert "to wait for this one, pass backup_wait=True" in caplog.text
+
+
+@slow
+def test_slow_first_check_of_the_archive_is_not_taken_for_a_missing_shipper(folder, archive, monkeypatch):
+    def wait_longer(shipping, timeout_s):
+        wait_prepared(shipping, timeout_s)
+        time.sleep(2.5)
+        refusals.append(shipping.shipper._bank._options.local_node._run._node.backup_gate._final_refusal())
+
+    wait_prepared, refusals = Shipping.wait_prepared, []
+    monkeypatch.setattr(backup_gate, "NO_SHIPPER_S", 2.0)
+    monkeypatch.setattr(Shipping, "wait_prepared", wait_longer)
+    with waiting(folder, archive) as bank:
+        assert (refusals, [pay(bank)]) == ([None], ends(archive))
 
 
 def test_of_two_processes_that_race_with_different_archives_the_later_gives_up(tmp_path):

@@ -34,7 +34,7 @@ class Reader:
             if language == "python":
                 exec(block, self._names)
                 assert self._capsys.readouterr().out.splitlines() == re.findall(r"print\(.*\)  # (.*)", block)
-            else:
+            elif language != "ini":  # the settings of uWSGI
                 for line in block.replace("\\\n", "").splitlines():
                     self.type(*shlex.split(line))
 

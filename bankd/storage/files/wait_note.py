@@ -45,6 +45,7 @@ def create(lock_path: Path) -> None:
         _create(own)
         try:
             for rival in _refuse_running_rivals(own):
+                write_clean_start(own.parent, 0)  # The new archive may lack what the old one has confirmed.
                 _delete(rival)
         except DataDirLocked:
             _delete(own)
@@ -63,6 +64,15 @@ def awaited_archive(folder: Path) -> str | None:
     return files[0].stem if len(files) == 1 else None
 
 
+def lacks_shipper(folder: Path) -> bool:
+    """Return whether the mode is on, and no process of the folder ships to the archive that it waits for."""
+    return exists(folder) and not any(map(_is_shipped_to, _archive_files(folder)))
+
+
+def _is_shipped_to(archive_file: Path) -> bool:
+    return any(is_locked(archive_file.with_suffix(suffix)) for suffix in ("", ".run"))
+
+
 def _archive_files(folder: Path) -> list[Path]:
     return [path for path in shipper_files(folder) if path.suffix == _SUFFIX and path.name != WAIT]
 
@@ -70,10 +80,10 @@ def _archive_files(folder: Path) -> list[Path]:
 def _refuse_running_rivals(own: Path) -> list[Path]:
     """Return the files of other archives. Raises DataDirLocked if a process ships to one of these."""
     rivals = [path for path in _archive_files(own.parent) if path != own]
-    if any(is_locked(rival.with_suffix(suffix)) for rival in rivals for suffix in ("", ".run")):
+    if any(map(_is_shipped_to, rivals)):
         raise DataDirLocked(
-            f"another process of {own.parent} ships to another archive, which backup_wait waits for (pass the same "
-            "backup= in each process; to change the archive, first stop them all)"
+            f"another process of {own.parent} ships to another archive, which was given with backup_wait=True (pass "
+            "the same backup= in each process; to change the archive, first stop them all)"
         )
     return rivals
 

@@ -134,15 +134,15 @@ class BackupGate:
         self.refuse_all(self._behind())  # The clients try again, under the new rules.
         self._silent_s = 0.0
         if is_on:
-            self._start_over()
+            self.start_over()
 
     def set_replaced(self, refusal: Refusal | None) -> None:
         """Record the error of the folder's note that the bank is replaced, or None if it has no such note."""
         has_changed, self._replaced = refusal != self._replaced, refusal
         if has_changed and self.is_on:
-            self._start_over()
+            self.start_over()
 
-    def _start_over(self) -> None:
+    def start_over(self) -> None:
         """Forget all confirmations, and those that are on their way. Ask for a new one."""
         self._stored_index = _UNCONFIRMED
         self._first_ticket = self._last_ticket
@@ -208,6 +208,10 @@ class BackupGate:
         if self._first_ticket < request.confirmed <= self._last_ticket:
             self._settle(request)
         self._answer(call, BackupTicket(0))
+
+    def expect_shipper(self) -> None:
+        """Note that a shipper runs, although it may not confirm yet. Calls then wait, and are not refused for good."""
+        self._silent_s = 0.0
 
     def _poll(self, call: PendingCall, request: ConfirmBackup) -> None:
         now_s = self._now_s()

@@ -49,7 +49,7 @@ class BackupMode:
         # The clients of a server must not be able to halt it. Those of an embedded bank may do anything anyway.
         self._obeys_clients = environment.is_shared or not environment.owns_process
         self._has_note = False
-        self._archive: str | None = None  # whose shippers may confirm; None if the folder must be asked
+        self._archive: str | None = None  # whose shippers may confirm
         self._asking_clients: list[Replies] = []
         # No client has been told of a write that the archive lacks. This carries over only from the previous start.
         self._is_clean = self._is_on_disk and 0 < wait_note.read_clean_start(folder) == start - 1
@@ -63,8 +63,8 @@ class BackupMode:
     def read_note(self) -> None:
         """Look for the folder's note. A process that changes the note connects afterwards, which calls this."""
         self._has_note = self._is_on_disk and not self._has_peers() and wait_note.exists(self._folder)
-        self._archive = None
         self.update()
+        self._read_archive()
         self._write_note()
 
     def keep_on_for(self, client: Replies) -> None:
@@ -85,7 +85,11 @@ class BackupMode:
         if not self._is_backed_up and not gate.is_on:
             return _NOT_BACKED_UP
         if isinstance(call.request, ConfirmBackup):
-            if gate.is_on and not self._is_awaited(call.request.archive):
+            if call.request.archive != self._archive:
+                self._read_archive()  # The folder may have named this archive since the last look.
+            if gate.is_on and call.request.archive != self._archive:
+                if self._asking_clients:  # Such a client names its archive once that has accepted the bank.
+                    gate.expect_shipper()
                 return _OTHER_ARCHIVE
             gate.confirm(call, call.request)
             if gate.is_on and gate.is_confirmed and not self._is_clean:
@@ -95,10 +99,16 @@ class BackupMode:
             gate.wait(call)
         return None
 
-    def _is_awaited(self, archive: str) -> bool:
-        if archive != self._archive:  # The folder may have chosen this archive since the last look.
-            self._archive = wait_note.awaited_archive(self._folder)
-        return archive == self._archive
+    def _read_archive(self) -> None:
+        """Look which archive the folder names. What an earlier one has confirmed counts for nothing."""
+        archive = wait_note.awaited_archive(self._folder) if self._gate.is_on and self._is_on_disk else None
+        if archive is None or archive == self._archive:
+            return
+        if self._archive is not None:
+            self._gate.start_over()
+            self._is_clean = False
+            self._write_note()
+        self._archive = archive
 
     def _write_note(self) -> None:
         if self._has_note:
