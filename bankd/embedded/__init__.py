@@ -234,7 +234,9 @@ def make_shared_node(
     """Return the node of a shared folder, not opened yet. This is `make_node` for `shared=True`."""
     folder = _folder_of(where)
     if folder is None:
-        raise ValueError(f"processes cannot share {MEMORY!r} (give a folder, or leave out shared=True)")
+        raise ValueError(
+            f"processes cannot share {MEMORY!r} (leave out shared=True, and each process gets its own bank)"
+        )
     from bankd.embedded.shared import SharedNode
 
     return SharedNode(

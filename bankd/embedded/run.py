@@ -387,10 +387,11 @@ def _refusal_after_failure(cause: BaseException) -> Refusal:
 
 
 def _refusal_in_child(folder: Path | None, parent: int) -> Refusal:
-    message = (
-        f"the bank runs in the process with pid {parent}, and a forked child cannot use it (to share a bank between "
-        f"processes, open {'it' if folder else 'a folder'} with shared=True, or serve it with `bankd serve`)"
-    )
+    if folder is None:  # Most such banks belong to tests, which must not be sent to a real folder.
+        advice = "a bank in memory belongs to one process: open it after the fork, in each child"
+    else:
+        advice = "to share a bank between processes, open it with shared=True, or serve it with `bankd serve`"
+    message = f"the bank runs in the process with pid {parent}, and a forked child cannot use it ({advice})"
     return Refusal(Code.UNAVAILABLE, "FORKED", message)
 
 

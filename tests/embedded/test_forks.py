@@ -33,6 +33,16 @@ def in_child(check):
     assert os.waitpid(child, 0)[1] == 0
 
 
+def test_forked_child_of_a_bank_in_memory_is_not_sent_to_a_folder():
+    def check():
+        with pytest.raises(Unavailable, match="open it after the fork") as raised:
+            bank.create_account("ann")
+        assert "folder" not in str(raised.value)
+
+    with open_bank(":memory:") as bank:
+        in_child(check)
+
+
 def test_forked_child_neither_reads_nor_pays_nor_closes_the_bank_of_its_parent(folder):
     def check():
         for call in (lambda: bank.get_balance("bob"), lambda: bank.transfer("ann", "bob", 1), bank.__enter__):
