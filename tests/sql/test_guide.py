@@ -15,7 +15,7 @@ from tests.sql.manual import GUIDE, REPAIR, write_project
 ORDERS = """
 import pytest  # Libraries import it in production, too.
 from contextlib import suppress
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import django
 from django.core.management import call_command
@@ -24,12 +24,15 @@ django.setup()
 call_command("migrate", run_syncdb=True, verbosity=0)
 
 from bankd.errors import InsufficientFunds
-from shop.ledger import Order, bank, buy, place_order
+from shop.ledger import Order, bank, buy, outbox, place_order
 
 for order_id in "aabb":
     with suppress(InsufficientFunds):
         place_order(order_id, "ann", 60)
 assert [buy(Mock(**{"user.username": "ann"}), order_id).status_code for order_id in "cd"] == [201, 402]
+outbox.on_done("order_v2")(print)
+with patch.object(outbox, "add", lambda *args, add=outbox.add, **kw: add(*args, **kw | {"then": "order_v2"})):
+    assert buy(Mock(**{"user.username": "ann"}), "c").status_code == 201  # a retry across a deploy
 print(*[order.state for order in Order.objects.order_by("id")], bank.get_balance("shop").balance)
 """
 RESTORES = """
@@ -67,10 +70,14 @@ from shop.ledger import bank, place_order
 
 class Orders(TestCase):
     def test_order_is_paid(self):
-        bank.create_account("ann", initial_balance=100)
-        bank.create_account("shop")
-        place_order("test", "ann", 5)
-        assert bank.get_balance("shop").balance == 5
+        name = type(self).__name__
+        bank.create_account(name, initial_balance=100)
+        bank.create_account("shop", tx_id="open:shop")
+        place_order(name, name, 5)
+        assert bank.get_balance(name).balance == 95
+
+class MoreOrders(Orders):  # Django runs two classes in two processes.
+    pass
 """
 PYTEST = """
 import django
@@ -211,7 +218,8 @@ def test_repeated_orders_in_django_get_the_states_of_their_payments_and_tests_pa
     printed = subprocess.check_output([sys.executable, "-c", ORDERS], cwd=tmp_path, text=True, timeout=300)
     assert printed == "paid refused paid refused 90\n"
     (tmp_path / "test_shop.py").write_text(TESTS)
-    subprocess.run([sys.executable, "-m", "django", "test"], cwd=tmp_path, check=True, timeout=300)
+    for options in [], ["--parallel", "2"]:
+        subprocess.run([sys.executable, "-m", "django", "test", *options], cwd=tmp_path, check=True, timeout=300)
     (tmp_path / "test_bank.py").write_text(PYTEST)
     subprocess.run([sys.executable, "-m", "pytest", "-q", "test_bank.py"], cwd=tmp_path, check=True, timeout=300)
     with open_bank(tmp_path / "bank") as bank:

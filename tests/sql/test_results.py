@@ -3,7 +3,7 @@
 import pytest
 
 from bankd.sql import Findings, Repair, RepairStep
-from bankd.sql.core.results import LEFT_CAPTURE_ADVICE, TAKE_BACK_ADVICE
+from bankd.sql.core.results import LEFT_CAPTURE_ADVICE
 
 
 @pytest.mark.parametrize("kind", ["only_in_sql", "only_in_bank", "stuck", "unhandled"])
@@ -17,13 +17,14 @@ def test_any_finding_is_not_ok_and_warns_in_a_condition(kind):
 def test_lines_that_need_a_person_come_last_and_are_counted():
     steps = [
         RepairStep("ask", "a", "why"),
-        *[RepairStep("adopt", tx_id, TAKE_BACK_ADVICE) for tx_id in "bc"],
+        *[RepairStep("check", tx_id, "why") for tx_id in "bc"],
         RepairStep("leave", "d", LEFT_CAPTURE_ADVICE),
         RepairStep("resend", "e"),
     ]
     *lines, counts, last = str(Repair(tuple(steps))).splitlines()
-    assert ([line.split()[1] for line in lines], counts) == ([*"ebcda"], "in all: 1 ask, 2 adopt, 1 leave, 1 resend")
+    assert ([line.split()[1] for line in lines], counts) == ([*"ebcda"], "in all: 1 ask, 2 check, 1 leave, 1 resend")
     assert last == (
         "answer each line with 'ask', in order, and repair again; "
-        "check by hand: 1 pending capture left out, 2 payments that may have to be taken back"
+        "check by hand: 1 pending capture left out, "
+        "2 orders whose handlers may have decided differently before the restore"
     )

@@ -3,8 +3,10 @@
 The role owns its tables, so it can revoke its own privileges, and grant them again.
 """
 
+import logging
 import re
 from datetime import timedelta
+from unittest.mock import Mock, patch
 
 import django.db
 import pytest
@@ -12,8 +14,10 @@ import sqlalchemy as sa
 
 from bankd import errors
 from bankd.sql import Pending, calls
+from bankd.sql.core import worker
 from tests import ROOT
-from tests.sql.apps import assert_mirrored, balances_of, move, on
+from tests.sql.apps import assert_mirrored, balances_of, logged, move, on
+from tests.waiting import wait_until
 
 pytestmark = on("blocking-psycopg2", "async-asyncpg", "django-psycopg")
 
@@ -118,3 +122,15 @@ def test_row_level_security_gets_no_grant(app, ledger):
     with pytest.raises((sa.exc.DBAPIError, django.db.ProgrammingError), match="row-level security") as caught:
         app.promise("a")
     assert "GRANT" not in str(caught.value)
+
+
+@pytest.mark.parametrize("is_active", [False, True])
+def test_check_repair_and_a_starting_worker_each_warn_once_of_row_level_security(app, ledger, caplog, is_active):
+    """The owner of a table bypasses its policies, unless they are forced."""
+    force = "FORCE" if is_active else "NO FORCE"
+    app.query(f"ALTER TABLE bankd_outbox ENABLE ROW LEVEL SECURITY, {force} ROW LEVEL SECURITY")
+    assert (app.outbox.check().ok, app.outbox.repair().ok) == (True, True)
+    with patch.multiple(worker, POLL_S=0.01, flush=(flush := Mock(wraps=worker.flush))), app.running(app.outbox):
+        wait_until("three steps", lambda: flush.call_count >= 3)
+    warnings = [warning.partition(". ")[0] for warning in logged(caplog, logging.WARNING)]
+    assert warnings == ["row-level security is active for this role on bankd_outbox"] * 3 * is_active

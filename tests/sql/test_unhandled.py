@@ -37,7 +37,7 @@ def test_payment_that_is_adopted_without_its_handler_is_listed_until_that_has_ru
     assert [app.outbox.check(), app.outbox.check(from_start=True), app.outbox.check().ok] == [LISTED, LISTED, False]
     app.outbox.adopt("a", then="note")
     assert (app.outbox.check(), app.notes(), balances_of(ledger)["bob"]) == (Findings(), ["a"], 10)
-    assert app.query("SELECT name FROM bankd_checkpoints") == [("check:shop:",)]
+    assert app.query("SELECT name FROM bankd_checkpoints ORDER BY name") == [("check:shop:",), ("review:skipped:a",)]
 
 
 @once

@@ -6,10 +6,12 @@ ids, or they are paid twice. So their default id is derived from the handled one
 """
 
 import hashlib
+from collections.abc import Mapping
 from typing import Final, Generic
 
 import attrs
 
+from bankd.core.labels import THEN_LABEL, labels_fit, pack_labels
 from bankd.sql.core import requests
 from bankd.sql.core.background import log
 from bankd.sql.core.database import Handler, S, to_json
@@ -39,6 +41,14 @@ class Handlers(Generic[S]):
     running: dict[S, Handling] = attrs.field(factory=dict)  # the handler that is running in each session
     _warned: set[str] = attrs.field(factory=set)  # names of handlers that have added an unrelated id
     _unnamed: set[str] = attrs.field(factory=set)  # names of handlers that did not fit into the labels
+
+    @property
+    def on_done_names(self) -> list[str]:
+        return [name for name, present in self.by_name.items() if State.DONE in present]
+
+    def fit_beside(self, labels: Mapping[str, str]) -> bool:
+        """Return whether a payment with these labels has room to name any of the `on_done` handlers."""
+        return all(labels_fit(pack_labels({**labels, THEN_LABEL: name})) for name in self.on_done_names)
 
     def known(self, name: str) -> str:
         """Return the outcomes that have a handler under this name, as the JSON for `Entry.handled_outcomes`."""

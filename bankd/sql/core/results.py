@@ -6,6 +6,7 @@ the handler for a successful payment with `on_done`, and selects it for an entry
 """
 
 from collections import Counter
+from collections.abc import Sequence
 from typing import Any, Final, Literal
 
 import attrs
@@ -19,15 +20,7 @@ IDS_SHOWN_MAX: Final = 10  # of each kind, so that a line of a log stays readabl
 # The `detail` of a `RepairStep` ends with one of the next two texts if a person must check the payment by hand. Neither
 # keeps the repair from being `ok`. "Payments to check" in docs/operate/outbox.md has the operator's steps.
 #
-# The first text is for a payment that a handler has added, such as the royalty for an order. Suppose that a restore of
-# the database loses the order and the royalty, and the order is refunded. When the repair runs the order's handler
-# again, the handler sees the refund, and may skip the order. The refund's handler then finds nothing to undo, so the
-# royalty stays paid in the bank. Only a person can decide whether to take it back.
-TAKE_BACK_ADVICE: Final = (
-    "this payment may have to be taken back after the repair "
-    "(first check in the payee's history whether it was already taken back in another way, such as by a transfer)"
-)
-# The second text is for a pending entry that captures a hold which has expired. The bank refuses that capture, so the
+# The first text is for a pending entry that captures a hold which has expired. The bank refuses that capture, so the
 # buyer still owes the money. Some applications react to a refusal by adding the payment again with a new id, which is
 # the "next attempt". The operator must then add nothing, or the buyer would pay twice.
 #
@@ -48,11 +41,11 @@ LEFT_LEGS_ADVICE: Final = (
 _SUMMARY_BY_ADVICE: Final = {
     LEFT_CAPTURE_ADVICE: "{count} pending capture{s} left out",
     LEFT_LEGS_ADVICE: "{count} pending release{s} or extension{s} left out",
-    TAKE_BACK_ADVICE: "{count} payment{s} that may have to be taken back",
 }
+_ORDERS_TO_CHECK: Final = "{count} order{s} whose handlers may have decided differently before the restore"
 _ALL_AGREE: Final = "the database and the bank agree"
 
-Action = Literal["resend", "release", "send", "record", "adopt", "leave", "ask", "wait"]
+Action = Literal["resend", "release", "send", "record", "adopt", "leave", "check", "ask", "wait"]
 
 
 class Pending(OutcomeUnknown):
@@ -78,6 +71,10 @@ def failure(reason: str, message: str, **metadata: str) -> BankError:
 def pending(tx_id: str, reason: str, cause: object) -> Pending:
     message = f"{tx_id} is pending: {cause}"
     return Pending(Refusal(Code.UNAVAILABLE, reason, message, retryable=True, metadata={"client_tx_id": tx_id}))
+
+
+def some_ids(tx_ids: Sequence[str]) -> str:
+    return ", ".join(tx_ids[:IDS_SHOWN_MAX]) + (", ..." if len(tx_ids) > IDS_SHOWN_MAX else "")
 
 
 @json_result
@@ -113,11 +110,7 @@ class Findings:
         return True
 
     def __str__(self) -> str:
-        kinds = []
-        for kind, ids in attrs.asdict(self).items():
-            if ids:
-                more = ", ..." if len(ids) > IDS_SHOWN_MAX else ""
-                kinds.append(f"{len(ids)} {kind} ({', '.join(ids[:IDS_SHOWN_MAX])}{more})")
+        kinds = [f"{len(ids)} {kind} ({some_ids(ids)})" for kind, ids in attrs.asdict(self).items() if ids]
         return "; ".join(kinds) or _ALL_AGREE
 
 
@@ -132,9 +125,10 @@ class RepairStep:
     - "release": a lost hold was placed again, and is released because its original lifetime is over.
     - "send": the entry was pending, and is sent.
     - "record": the entry was pending, and the bank had decided it. Its outcome is recorded, and its handler runs.
-    - "adopt": the database had lost the payment. It is recorded, and its handler runs. `detail` warns if the payment
-      may have to be taken back, as with a royalty whose order has been refunded. Later calls of `repair` repeat a step
-      with that warning, up to and including the first call whose result is `ok`.
+    - "adopt": the database had lost the payment. It is recorded, and its handler runs.
+    - "check": the handlers of this order may have decided differently before the restore, so a person must check what
+      was paid and delivered. `detail` has the cause, the order's refunds, and the payments whose ids begin with its
+      id. Later calls of `repair` repeat the step, up to and including the first call whose result is `ok`.
     - "leave": the entry stays pending, and `Outbox.run` will send it.
     - "ask": a person must decide. `detail` has the cause, and the call that answers it.
     - "wait": nothing is done with this id until an earlier question is answered.
@@ -180,15 +174,15 @@ class Repair:
             lines.append(f"in all: {', '.join(f'{count} {action}' for action, count in counts.items())}")
         if self.dry_run:
             lines.append("dry run: nothing has changed, and no handler has run")
-            lines.append("the real run can have further questions")
+            lines.append("the real run can have further questions, and a dry run cannot predict the orders to check")
         elif self.ok:
             lines.append(_ALL_AGREE)
         else:
             lines.append("answer each line with 'ask', in order, and repair again")
+        summaries = Counter(map(_summary_of, self.steps))
         to_check = []
-        for advice, summary in _SUMMARY_BY_ADVICE.items():
-            count = sum(step.detail.endswith(advice) for step in self.steps)
-            if count:
+        for summary in (*_SUMMARY_BY_ADVICE.values(), _ORDERS_TO_CHECK):
+            if count := summaries[summary]:
                 to_check.append(summary.format(count=count, s="s" if count > 1 else ""))
         if to_check:
             lines[-1] += f"; check by hand: {', '.join(to_check)}"
@@ -197,4 +191,11 @@ class Repair:
 
 def _print_order(step: RepairStep) -> tuple[bool, bool]:
     """Put the lines that need a person last, where a long output does not hide them."""
-    return step.action == "ask", step.detail.endswith(tuple(_SUMMARY_BY_ADVICE))
+    return step.action == "ask", bool(_summary_of(step))
+
+
+def _summary_of(step: RepairStep) -> str:
+    """Return the words in which the last line counts a step that needs a check by hand, or "" for any other step."""
+    if step.action == "check":
+        return _ORDERS_TO_CHECK
+    return next((summary for advice, summary in _SUMMARY_BY_ADVICE.items() if step.detail.endswith(advice)), "")

@@ -1,11 +1,15 @@
-"""Say which GRANT a role of PostgreSQL lacks. The database's own error names the table, but not the privilege."""
+"""Say which GRANT a role of PostgreSQL lacks, and warn if row-level security may hide rows from it.
+
+The database's own error names the table, but not the privilege. A hidden row causes no error at all.
+"""
 
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
-from bankd.sql.core.database import code_of, driver_error
+from bankd.sql.core.background import log
+from bankd.sql.core.database import Database, S, code_of, driver_error
 
 _INSUFFICIENT_PRIVILEGE: Final = "42501"  # the SQLSTATE
 _UNDEFINED_TABLE: Final = "42P01"  # PostgreSQL's search path skips a schema without USAGE, so its tables seem missing.
@@ -16,6 +20,24 @@ _SCHEMA_ADVICE: Final = "create the tables, or if they exist, run GRANT USAGE ON
 # message or follow a space, but not the space of a French opening quote.
 _OWN_RELATION: Final = re.compile(r"(?<![^ ])(?<!« )bankd_[a-z_]+")
 _ANY_RELATION: Final = re.compile(r"permission denied for (table|view|sequence) (\w+)$", re.MULTILINE)
+
+# `row_security_active` is false for a role that bypasses the policies, such as the owner, and NULL for a missing table.
+_WITH_ROW_SECURITY: Final = {
+    "postgresql": """
+        SELECT name FROM unnest(ARRAY['bankd_outbox', 'bankd_queue', 'bankd_keys', 'bankd_checkpoints']) AS name
+        WHERE row_security_active(to_regclass(name))""",
+    "sqlite": "SELECT 1 WHERE false",
+}
+
+
+async def warn_of_row_security(database: Database[S]) -> None:
+    """Only warn, because a policy may be harmless, such as `USING (true)`."""
+    if tables := [name for (name,) in await database.execute_alone(_WITH_ROW_SECURITY)]:
+        log.warning(
+            "row-level security is active for this role on %s. The outbox never sends or finds a row that a policy "
+            "hides, and still reports success: disable it on these tables, or use a role with BYPASSRLS",
+            ", ".join(tables),
+        )
 
 
 @contextmanager

@@ -9,17 +9,19 @@ with the bank.
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from functools import partial
 from typing import Final, Generic
 
 import attrs
 
 from bankd.errors import TRY_LATER, BankError, Code
-from bankd.sql.core import requests
+from bankd.sql.core import requests, rights
 from bankd.sql.core.background import is_permanent, log
 from bankd.sql.core.checking import findings, scan_bank
 from bankd.sql.core.database import BATCH_ROWS, S
 from bankd.sql.core.entries import Entry, State
+from bankd.sql.core.fatal import Postponed, Suspects
 from bankd.sql.core.results import Pending
 from bankd.sql.core.sender import Sender
 
@@ -97,10 +99,11 @@ async def flush(
         batch = await sender.entries.pending_after(after)
         for entry in batch:
             if waiting_keys.isdisjoint(entry.key_set) and is_due(entry):
-                if await try_to_finish(sender, entry):
-                    continue
-                if on_failure is not None:
-                    on_failure(entry)
+                with suppress(Postponed):
+                    if await try_to_finish(sender, entry):
+                        continue
+                    if on_failure is not None:
+                        on_failure(entry)
             waiting_keys |= entry.key_set
             unfinished.add(entry.tx_id)
         if len(batch) < BATCH_ROWS:
@@ -164,6 +167,8 @@ class Worker(Generic[S]):
     _prefix: str  # limits the check to a tenant's accounts; "" for all accounts
     _is_stopped: Callable[[], bool]
     _pauses: dict[str, _Pause] = attrs.field(factory=dict)
+    _suspects: Suspects = attrs.field(factory=Suspects)
+    _has_started: bool = False
     _check_at_s: float = 0.0  # when the next check is due, by the monotonic clock
     _work: _Work = _Work(0, "starting")
 
@@ -201,7 +206,13 @@ class Worker(Generic[S]):
 
         self._note_work("reading the pending entries")
         sender = self._new_sender()
+        sender.guard = partial(self._suspects.guard, sender)
+        if not self._has_started:
+            await self._suspects.read_attempts(sender)
+            await rights.warn_of_row_security(sender.entries.database)
+            self._has_started = True
         unfinished = await flush(sender, self._is_due, on_failure)
+        self._suspects.is_first_pass = False
         self._pauses = {tx_id: pause for tx_id, pause in self._pauses.items() if tx_id in unfinished}
         if time.monotonic() < self._check_at_s or self._is_stopped():
             return POLL_S

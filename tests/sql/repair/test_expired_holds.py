@@ -240,7 +240,7 @@ def refund_pending_capture(app, ledger, amount, final=True):
 def test_pending_capture_that_was_refunded_does_without_its_expired_hold(app, ledger, restore, amount, final, is_ended):
     refund_pending_capture(app, ledger, amount, final)
     bank = restore(2, HOLD)
-    assert lines(app.outbox.repair()) == ["send bill", "resend refund", "record bill"]
+    assert lines(app.outbox.repair()) == ["send bill", "resend refund", "record bill", "check bill"]
     assert balances_of(bank) == {"ann": 170 - amount, "bob": amount - 70, "cy": 0}
     with pytest.raises(errors.HoldNotOpen) if is_ended else nullcontext():
         bank.settle("h", 7, beyond_hold=True)
@@ -332,7 +332,7 @@ def test_repeated_expiry_allows_a_late_charge_and_hides_no_missing_handler(app, 
     app.restore(dump)
     app.pay("h", HOLD, then=None)
     bank = restore(2)
-    assert lines(app.outbox.repair()) == ["resend h", "release h", "ask h"]
+    assert lines(app.outbox.repair()) == ["resend h", "release h", "ask h", "check h"]
     app.pay("late", calls.settle("h", 30, beyond_hold=True))
     assert balances_of(bank)["bob"] == 30
 

@@ -8,8 +8,8 @@ from bankd import errors, legs
 from bankd.errors import Code, Refusal
 from bankd.sql import Pending, calls
 from bankd.sql.core.bank import Bank
-from tests.sql.apps import move, once, reason_of
-from tests.sql.repair.support import DAY, EXPIRED, HOLD, PAIR, lines
+from tests.sql.apps import balances_of, move, once, reason_of
+from tests.sql.repair.support import DAY, EXPIRED, HOLD, PAIR, lines, lost_by_database
 
 pytestmark = once
 
@@ -72,7 +72,7 @@ def test_refund_of_a_dismissed_payment_is_no_question_if_the_bank_has_that(app, 
     app.promise("refund", calls.reverse_transaction("a"))
     app.promise("unsent")
     app.promise("its refund", calls.reverse_transaction("unsent"))
-    assert lines(app.outbox.repair()) == ["leave refund", "leave unsent", "leave its refund"]
+    assert lines(app.outbox.repair()) == ["leave refund", "leave unsent", "leave its refund", "check a"]
 
 
 def test_process_without_the_handlers_can_dismiss_an_entry(app, ask_about):
@@ -90,3 +90,14 @@ def test_fee_beside_the_release_of_an_expired_hold_is_announced_and_counted(app,
         report = str(app.outbox.repair(send_new=True, dry_run=is_dry))
         assert f"{EXPIRED}; finish the repair; then" in report
         assert report.endswith("1 pending release or extension left out")
+
+
+def test_follow_up_of_a_handler_that_adopt_runs_during_a_repair_waits_for_approval(app, ledger):
+    app.on("done", "order", lambda session, tx, data: app.add(session, move("bob", "cy", 1)))
+    with lost_by_database(app):
+        app.pay("order", then="order")
+    app.outbox.adopt("order")
+    assert [question.tx_id for question in app.outbox.repair().questions] == ["order"]
+    app.outbox.adopt("order", then="order")
+    assert [question.tx_id for question in app.outbox.repair().questions] == ["order:on_done"]
+    assert balances_of(ledger)["cy"] == 0

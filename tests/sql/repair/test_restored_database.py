@@ -66,7 +66,7 @@ def test_dry_run_calls_no_function_and_says_that_more_can_be_asked(app, ledger):
         "adopt   a  with the handler 'sale'",
         "in all: 1 adopt",
         "dry run: nothing has changed, and no handler has run",
-        "the real run can have further questions",
+        "the real run can have further questions, and a dry run cannot predict the orders to check",
     ]
     assert (len(calls), plan["ok"], plan["steps"][0]["tx_id"]) == (1, True, "a")
 
@@ -87,7 +87,7 @@ def test_what_an_adopted_handler_adds_is_in_question_and_can_be_dismissed(app, l
 def test_fee_that_a_deploy_has_changed_stays_as_it_was_paid(app, ledger):
     lose_two_sales(app, fee=2)
     recall(app), recall(app, "note")
-    assert lines(app.outbox.repair()) == ["adopt a", "adopt a:on_done", "adopt b", "ask b:on_done"]
+    assert lines(app.outbox.repair()) == ["adopt a", "adopt a:on_done", "adopt b", "ask b:on_done", "check a"]
     assert (follow(app, "repair(send_new=True)").ok, balances_of(ledger)["cy"]) == (True, 3)
 
 
@@ -113,9 +113,9 @@ def test_sale_before_one_that_is_delivered_already_is_asked_about(app, ledger, d
     assert repaired(app, ledger) == ["ask a"]
     follow(app, "adopt('a', then='note', data='a')" if delivers else "adopt('a')")
     if not delivers:
-        assert repaired(app, ledger) == ["ask a"]
+        assert repaired(app, ledger) == ["ask a", "check a"]
         ledger.reverse("a")
-    assert (repaired(app, ledger), app.notes()) == ([], ["a"] * delivers + ["b"])
+    assert (repaired(app, ledger), app.notes()) == (["check a"], ["a"] * delivers + ["b"])
 
 
 @once
@@ -175,7 +175,7 @@ def test_other_order_with_the_id_of_a_lost_one_is_asked_about(app, ledger):
     recall(app, "note")
     assert (repaired(app, ledger), app.notes()) == (["ask 7"], [])
     app.outbox.adopt("7", then="note")
-    assert (repaired(app, ledger), app.notes(), balances_of(ledger)["bob"]) == ([], ["7"], 10)
+    assert (repaired(app, ledger), app.notes(), balances_of(ledger)["bob"]) == (["check 7"], ["7"], 10)
 
 
 @once

@@ -8,20 +8,25 @@ application's callback for that outcome. Each step has a module:
 2. `replaying` resends the payments that the bank has lost. `expiries` deals with holds that have expired meanwhile.
 3. `recording` records the transactions of step 1, and runs their handlers in the bank's order. This pays nothing.
 4. `finishing` asks about the rest, such as a payment that one of those handlers has added, and that the bank lacks.
-5. `follow_ups` points out the payments of refunded orders that may have to be taken back.
+5. `listing` lists the orders whose handlers may have decided differently before the restore.
 
 Where the repair would have to guess, it asks the operator a *question*, which names the call that answers it. Steps 2
 and 3 stop at their first question, because all that follows may depend on the answer. They commit as they go, and the
 next run finds the remaining work by comparing the two stores again. A dry run takes the same steps, and skips each
 write.
+
+The repair gets no further rule for what a handler may have done. What it cannot decide is a question, or a review
+(reviews.py) for the list of step 5.
 """
 
 from collections.abc import Sequence
 from typing import Any
 
+from bankd.sql.core import reviews, rights
+from bankd.sql.core.background import log
 from bankd.sql.core.marks import Mark, forget_ended
 from bankd.sql.core.repair.finishing import approved_ids, finish
-from bankd.sql.core.repair.follow_ups import point_out
+from bankd.sql.core.repair.listing import list_orders
 from bankd.sql.core.repair.recording import Recorder
 from bankd.sql.core.repair.replaying import replay
 from bankd.sql.core.repair.run import Run
@@ -31,8 +36,11 @@ from bankd.sql.core.sender import Sender
 
 async def repair(run: Run, senders: Sequence[Sender[Any]]) -> Repair:
     """Repair the outboxes of one bank, each of which has one of the `senders`."""
+    for sender in senders:
+        await rights.warn_of_row_security(sender.entries.database)
     approved = {sender: await approved_ids(run, sender) for sender in senders}
     asked = {}
+    listed = {}
     recorders = [Recorder(run, sender) for sender in senders]
     for recorder in recorders:
         await recorder.find()
@@ -42,13 +50,19 @@ async def repair(run: Run, senders: Sequence[Sender[Any]]) -> Repair:
             asked[sender] = await finish(run, sender, approved[sender], expiries)
         else:
             recorder.note_waiting()
-        await point_out(run, sender)
+        listed[sender] = await list_orders(run, sender)
     # `send_new` pays the entries with the mark ASKED. Set it last: if this run fails earlier, the operator never sees
     # its questions, and must not approve them unseen.
     for sender, tx_ids in asked.items():
         await run.mark(sender, tx_ids, Mark.ASKED)
     result = Repair(tuple(run.steps), run.is_dry)
-    if result.ok and not run.is_dry:  # Until then, `point_out` needs the marks of every outbox.
+    if result.ok and not run.is_dry:
         for sender in senders:
             await forget_ended(sender.entries.database)
+        # This comes last, and no failure raises. Otherwise a list could count as read that the operator never saw.
+        for sender in senders:
+            try:
+                await reviews.set_listed(sender.entries.database, listed[sender])
+            except sender.entries.database.errors as error:
+                log.warning("the next repair of %s lists the same orders again: %s", sender.name, error)
     return result

@@ -31,7 +31,7 @@ from inspect import isawaitable
 from typing import Any, Generic
 
 from bankd.client import Transaction
-from bankd.core.labels import OUTBOX_LABEL, THEN_LABEL, labels_fit, pack_labels
+from bankd.core.labels import OUTBOX_LABEL, THEN_LABEL
 from bankd.errors import BankError, IdConflict
 from bankd.sql.core import adopting, checking, marks, requests, tombstones
 from bankd.sql.core.arguments import data_json
@@ -43,7 +43,7 @@ from bankd.sql.core.repair.advice import is_pure_refund
 from bankd.sql.core.repair.bank_order import BankOrder
 from bankd.sql.core.repair.expiries import as_resent
 from bankd.sql.core.repair.run import Question, Run
-from bankd.sql.core.sender import Outcome, Sender, id_conflict
+from bankd.sql.core.sender import Outcome, Sender, id_conflict, is_refunded
 
 
 class _Overtaken(Question):
@@ -60,9 +60,9 @@ class Recorder(Generic[S]):
         self._queue = BankOrder(run, sender.bank)
         self._decided_ids: set[str] = set()  # all ids that were ever queued in `_queue`
         self._last_pending = 0  # the highest row id that `_look_up_pending` has read
-        # The handler names for which the application has registered `on_done`.
-        self._on_done_names = [name for name, present in sender.handlers.by_name.items() if State.DONE in present]
+        self._on_done_names = sender.handlers.on_done_names
         self._handled: set[str] = set()  # the ids whose handlers this run has called, or in a dry run would call
+        self._order_of: dict[str, str] = {}  # by the id of each entry that a handler has added in this run
         self._last_handled: Transaction | None = None  # the latest payment so far that has an `on_done` handler
 
     async def find(self) -> None:
@@ -102,6 +102,7 @@ class Recorder(Generic[S]):
                     await self._ask_about_overtaken()
                 return False
             await self._look_up(self._sender.follow_ups)  # the ids of the entries that the handler has added
+            self._order_of |= dict.fromkeys(self._sender.follow_ups, decided[0])
             self._sender.follow_ups.clear()
             done += 1
             self._run.report("recording", done, len(self._decided_ids))
@@ -250,7 +251,8 @@ class Recorder(Generic[S]):
             if entry is None:  # A check with `from_start` has deleted the row. Create it again, and retry.
                 await adopting.note_paid(self._sender, tx_id)
                 return False
-            if not await adopting.replace_entry(self._sender, entry, payment, handler, data_json(data)):
+            order_id = self._order_of.get(tx_id, tx_id)
+            if not await adopting.replace_entry(self._sender, entry, payment, handler, data_json(data), order_id):
                 return False
         self._run.note("adopt", tx_id, self._note_handled(handler, payment))
         return True
@@ -270,10 +272,7 @@ class Recorder(Generic[S]):
 
         `data` is the handler's data as Python source, for the call that the question suggests.
         """
-        names_without_on_done = [name for name in self._sender.handlers.by_name if name not in self._on_done_names]
-        if handler not in self._on_done_names:
-            return
-        if later := await self._entries.first_handled_after(payment.index, names_without_on_done):
+        if handler in self._on_done_names and (later := await self._sender.first_handled_after(payment)):
             deliver = _adopt_call(payment.tx_id, handler, data)
             refund = _give_up_advice(payment.tx_id, entry, payment)
             answer = f"to deliver it, call {deliver}; if that would undo a later order, {refund}"
@@ -285,8 +284,7 @@ class Recorder(Generic[S]):
             return ""
         self._handled.add(payment.tx_id)
         self._last_handled = payment
-        is_refunded = any(leg.reversed for leg in payment.legs)
-        return f"with the handler {handler!r}{', which sees its later refund' if is_refunded else ''}"
+        return f"with the handler {handler!r}{', which sees its later refund' if is_refunded(payment) else ''}"
 
     async def _handler_of(self, entry: Entry | None, payment: Transaction) -> str:
         """Return the name of a lost payment's `on_done` handler, or "" if it had none. Raises Question.
@@ -311,7 +309,7 @@ class Recorder(Generic[S]):
         payment's other labels, so check that the name of every handler would fit. Or release 0.8.0 or an older one,
         which set no such label, added the entry. So check that the last earlier payment with a handler has the label.
         """
-        if not all(labels_fit(pack_labels({**payment.labels, THEN_LABEL: name})) for name in self._on_done_names):
+        if not self._sender.handlers.fit_beside(payment.labels):
             return False
         if self._last_handled is None:
             last = await self._entries.last_handled_by(self._on_done_names, payment.index)

@@ -32,7 +32,7 @@ class Command(BankCommand):
         parser.add_argument(
             "--from-start",
             action="store_true",
-            help="read all payments, not only the new ones, and list again those that may have to be taken back",
+            help="read all payments, not only the new ones, and repeat the orders to check of earlier repairs",
         )
 
     def handle(self, *args: Any, others: list[str], prefix: list[str], verbosity: int, **options: Any) -> None:

@@ -1,0 +1,119 @@
+"""A handler that ends its process does not stop the other background payments."""
+
+import logging
+import sys
+from types import SimpleNamespace
+from unittest.mock import patch
+
+import pytest
+
+from bankd.sql import calls
+from bankd.sql.core import fatal, worker
+from bankd.sql.sqlalchemy.sessions import BlockingDatabase
+from tests.sql.apps import logged, move, on, once
+from tests.sql.steps import killed_at
+from tests.waiting import wait_until
+
+pytestmark = pytest.mark.usefixtures("ledger")
+
+
+@pytest.fixture(autouse=True)
+def _no_head_start(monkeypatch):
+    monkeypatch.setattr(worker, "HEAD_START_NS", 0)
+
+
+def run(app, steps=3):
+    """Start a worker for some steps, and return whether it has outlived them."""
+    waits = []
+    try:
+        app.outbox.run(stop=SimpleNamespace(is_set=lambda: len(waits) >= steps, wait=waits.append))
+    except SystemExit:
+        return False
+    return True
+
+
+def attempts(app):
+    return [name for (name,) in app.query("SELECT name FROM bankd_checkpoints WHERE name <> 'check:shop:'")]
+
+
+@on("blocking-sqlite", "django-psycopg")
+@pytest.mark.parametrize("outcome", ["done", "refused"])
+def test_restarted_worker_names_the_entry_sends_the_others_and_then_stays_up(app, caplog, outcome):
+    app.on(outcome, "fatal", lambda *_: sys.exit())
+    app.promise("bad", 10 if outcome == "done" else 1000, then="fatal", key="k")
+    app.promise("behind", key="k"), app.promise("its refund", calls.reverse_transaction("bad")), app.promise("free")
+    assert (run(app), app.notes(), caplog.text) == (False, [], "")
+    assert (run(app), app.notes()) == (False, ["free"])
+    [warning] = logged(caplog, logging.WARNING)
+    assert warning.startswith("the bank has decided bad, but its handler 'fatal' has not finished")
+    app.promise("new")
+    assert (run(app), app.notes()) == (True, ["free", "new"])
+    [error] = logged(caplog, logging.ERROR)
+    assert "ended while it finished bad, so the entry waits for 15 s. Look at its handler 'fatal'" in error
+
+
+@once
+def test_pause_grows_and_a_fixed_handler_runs_after_it(app, caplog):
+    app.on("done", "fatal", lambda session, tx, data: app.note(session, "ran") if is_fixed else sys.exit())
+    app.promise("bad", then="fatal")
+    is_fixed, clock = False, iter(range(0, 10**9, 1000))
+    with patch.object(fatal, "time", SimpleNamespace(monotonic=lambda: next(clock))):
+        assert not any(run(app) for _ in range(8))
+        is_fixed = True
+        assert (run(app), app.notes(), attempts(app)) == (True, ["ran"], [])
+    pauses = [int(error.split("waits for ")[1].split()[0]) for error in logged(caplog, logging.ERROR)]
+    assert pauses == [15, 30, 60, 120, 240, 300, 300]
+
+
+@once
+def test_harmless_suspect_behind_a_fatal_one_is_finished_and_a_dismissal_ends_the_alarm(app, caplog):
+    app.on("done", "fatal", lambda *_: sys.exit())
+    app.on("done", "broken", lambda *_: 1 / 0)
+    for tx_id, then in {"bad": "fatal", "harmless": "note", "broken": "broken"}.items():
+        app.promise(tx_id, then=then)
+        with patch.object(BlockingDatabase, "call_handler", side_effect=ZeroDivisionError):
+            app.outbox.flush()
+    assert (run(app), run(app), app.notes(), attempts(app)) == (False, True, ["harmless"], ["attempt:bad"])
+    app.outbox.dismiss("bad")
+    caplog.clear()
+    assert (run(app), "ended while" in caplog.text, "attempt:bad" in attempts(app)) == (True, False, False)
+
+
+@once
+def test_worker_writes_no_more_for_an_ordinary_entry_than_flush(app, ledger):
+    def writes(tx_id, work):
+        app.promise(tx_id, move("ann", "bob", 1))
+        with patch.object(BlockingDatabase, "execute", autospec=True, side_effect=BlockingDatabase.execute) as execute:
+            work()
+        words = [str(call.args[2]).split()[0] for call in execute.call_args_list]
+        return [word for word in words if word in ("INSERT", "UPDATE", "DELETE")]
+
+    with patch.object(worker, "scan_bank", return_value=True):
+        assert writes("a", lambda: run(app)) == writes("b", app.outbox.flush) == ["UPDATE", "DELETE"]
+
+
+@on("async-sqlite", "async-asyncpg")
+def test_async_worker_finishes_a_suspect_after_the_other_entries(app, monkeypatch):
+    monkeypatch.setattr(worker, "POLL_S", 0.01)
+    app.promise("suspect")
+    for point in range(100):
+        with killed_at(point):
+            app.outbox.send("suspect")
+        if app.portal.call(app.client.get_transaction, "suspect"):
+            break
+    app.promise("other")
+    with app.running(app.outbox):
+        wait_until("both are handled", lambda: len(app.notes()) == 2 and not attempts(app))
+    assert app.query("SELECT tx_id FROM bankd_outbox ORDER BY ended_ns") == [("other",), ("suspect",)]
+
+
+@on("blocking-psycopg2")
+def test_role_that_may_not_write_the_attempt_finishes_a_suspect(app):
+    app.promise("a")
+    with patch.object(BlockingDatabase, "call_handler", side_effect=ZeroDivisionError):
+        app.outbox.flush()
+    app.query("REVOKE INSERT, UPDATE, DELETE ON bankd_checkpoints FROM bench")
+    try:
+        assert (run(app), app.notes()) == (True, ["a"])
+    finally:
+        app.query("GRANT ALL ON bankd_checkpoints TO bench")
