@@ -4,11 +4,15 @@ The node has its own thread even if the program runs on trio. So a sync of its l
 a task that blocks does not hold up the node's other clients.
 """
 
+import asyncio
+from collections.abc import Callable
+from concurrent.futures import Future
 from threading import Thread
 from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
 import anyio.to_thread
+import sniffio
 
 from bankd.client.aio import BankClient
 from bankd.client.backup import Backup
@@ -42,12 +46,12 @@ class EmbeddedBank(BankClient):
         await super().open()
         try:
             if self._backup is not None:
-                await anyio.to_thread.run_sync(self._backup.before_start, abandon_on_cancel=True)
+                await _in_thread(self._backup.before_start)
             self._node.start()
-            await anyio.to_thread.run_sync(self._node.wait_ready, abandon_on_cancel=True)
+            await _in_thread(self._node.wait_ready)
             if self._backup is not None:
                 self._backup.start()
-                await anyio.to_thread.run_sync(self._backup.wait_checked, abandon_on_cancel=True)
+                await _in_thread(self._backup.wait_checked)
         except BaseException:
             await self.aclose()
             raise
@@ -65,15 +69,14 @@ class EmbeddedBank(BankClient):
 
     async def _close_backup_and_node(self) -> None:
         if self._backup is not None:
-            # asyncio can cancel a job for a worker thread before it begins. The backup would then keep its file lock,
-            # so the closing gets a thread of its own.
+            # The closing must go on even if the wait is cancelled, or the backup would keep its file lock.
             closing = Thread(target=self._close_in_thread, args=(self._backup,), name="backup-close")
             closing.start()
-            await anyio.to_thread.run_sync(closing.join)
+            await _in_thread(closing.join)
         else:
             stopping = self._node.stop()
             if stopping is not None:
-                await anyio.to_thread.run_sync(stopping.wait_ended)
+                await _in_thread(stopping.wait_ended)
 
     def _close_in_thread(self, backup: "FolderBackup") -> None:
         """Close the backup and then the node. The backup needs the node to read the last writes."""
@@ -81,3 +84,25 @@ class EmbeddedBank(BankClient):
             backup.close()
         finally:
             self._node.close()
+
+
+async def _in_thread(function: Callable[[], object]) -> None:
+    """Run a blocking function in a thread. A cancellation ends only the wait.
+
+    Under asyncio, anyio stops its idle threads when the main task is done. If SystemExit ends the loop from another
+    task, that never happens, and the process would wait for those threads forever.
+    """
+    if sniffio.current_async_library() != "asyncio":
+        await anyio.to_thread.run_sync(function, abandon_on_cancel=True)
+        return
+    done = Future[object]()
+    done.set_running_or_notify_cancel()
+
+    def run() -> None:
+        try:
+            done.set_result(function())
+        except BaseException as error:
+            done.set_exception(error)
+
+    Thread(target=run, name="bankd-wait").start()  # An executor would refuse the job once the main thread has ended.
+    await asyncio.wrap_future(done)

@@ -158,3 +158,24 @@ def test_lock_syncs_the_names_of_the_parents_that_it_makes(tmp_path, monkeypatch
     monkeypatch.setattr("bankd.storage.files.lock.sync_directory", synced.append)
     OsLock(tmp_path / "new" / "deep" / "bank").close()
     assert synced == [tmp_path / "new", tmp_path]
+
+
+EXITS_IN_A_TASK = """
+import asyncio, sys
+from bankd import open_bank_async
+
+async def leave():
+    sys.exit(3)
+
+async def main():
+    async with open_bank_async(sys.argv[1]):
+        await asyncio.gather(leave(), asyncio.sleep(600))
+
+asyncio.run(main())
+"""
+
+
+@pytest.mark.slow
+def test_system_exit_in_a_task_of_asyncio_ends_the_process(folder):
+    ran = subprocess.run([sys.executable, "-c", EXITS_IN_A_TASK, folder], capture_output=True, timeout=60, check=False)
+    assert ran.returncode == 3
