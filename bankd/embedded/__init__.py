@@ -214,7 +214,7 @@ def make_node(
     """
     folder = _folder_of(where)
     if folder is None and not create:
-        raise ValueError(f"{MEMORY!r} is always a new bank (give a folder or a URL, or leave out create=False)")
+        raise ValueError(f"{MEMORY!r} is always a new bank (leave out create=False)")
     from bankd.embedded.node import EmbeddedNode  # A URL needs no node, whose import takes ten times as long.
 
     return EmbeddedNode(

@@ -70,6 +70,16 @@ def test_repair_shows_its_progress_and_fails_while_it_asks(app, restored, capsys
     assert (code, question.partition(" (")[0]) == (8, "ask     a  the data for its handler 'note' is lost")
 
 
+def test_repair_that_a_handler_ends_does_not_exit_with_0(app):
+    app.on("done", "sale", lambda *_: sys.exit() if is_restored else None)
+    app.outbox.on_lost("sale")(lambda tx: None)
+    is_restored = False
+    app.pay("a", then="sale")
+    app.query("DELETE FROM bankd_outbox")
+    is_restored = True
+    assert manage("repair")[0] == 1
+
+
 def test_mistakes_are_reported_without_a_traceback(app):
     app.query("DROP TABLE bankd_checkpoints")
     for words, settings, message in [

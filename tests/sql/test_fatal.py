@@ -3,12 +3,13 @@
 import logging
 import sys
 from types import SimpleNamespace
-from unittest.mock import patch
+from unittest.mock import call, patch
 
 import pytest
 
 from bankd.sql import calls
 from bankd.sql.core import fatal, worker
+from bankd.sql.core.sender import Sender
 from bankd.sql.sqlalchemy.sessions import BlockingDatabase
 from tests.sql.apps import logged, move, on, once
 from tests.sql.steps import killed_at
@@ -33,7 +34,7 @@ def run(app, steps=3):
 
 
 def attempts(app):
-    return [name for (name,) in app.query("SELECT name FROM bankd_checkpoints WHERE name <> 'check:shop:'")]
+    return [name for (name,) in app.query("SELECT name FROM bankd_checkpoints ") if name.startswith("attempt:")]
 
 
 @on("blocking-sqlite", "django-psycopg")
@@ -42,14 +43,31 @@ def test_restarted_worker_names_the_entry_sends_the_others_and_then_stays_up(app
     app.on(outcome, "fatal", lambda *_: sys.exit())
     app.promise("bad", 10 if outcome == "done" else 1000, then="fatal", key="k")
     app.promise("behind", key="k"), app.promise("its refund", calls.reverse_transaction("bad")), app.promise("free")
-    assert (run(app), app.notes(), caplog.text) == (False, [], "")
+    assert (run(app), app.notes()) == (False, [])
     assert (run(app), app.notes()) == (False, ["free"])
-    [warning] = logged(caplog, logging.WARNING)
+    first_exit, warning, _ = logged(caplog, logging.WARNING)
+    assert first_exit == "SystemExit has ended the handler of bad, which stays pending"
     assert warning.startswith("the bank has decided bad, but its handler 'fatal' has not finished")
     app.promise("new")
     assert (run(app), app.notes()) == (True, ["free", "new"])
-    [error] = logged(caplog, logging.ERROR)
-    assert "ended while it finished bad, so the entry waits for 15 s. Look at its handler 'fatal'" in error
+    error, *_ = logged(caplog, logging.ERROR)
+    assert "not come back from finishing bad, so the entry waits for 15 s" in error
+    assert "look at the handler 'fatal'" in error
+
+
+@once
+def test_refund_without_a_handler_overtakes_an_entry_that_has_ended_a_process(app, ledger):
+    app.on("done", "fatal", lambda *_: sys.exit())
+    app.promise("bad", then="fatal"), app.promise("undo", calls.reverse_transaction("bad"), then=None)
+    assert (run(app), run(app), run(app), app.states()) == (False, False, True, {"bad": "pending", "undo": "done"})
+
+
+@once
+def test_worker_in_a_thread_logs_an_error_before_system_exit_ends_it(app, caplog):
+    app.on("done", "fatal", lambda *_: sys.exit())
+    app.promise("bad", then="fatal")
+    assert app.race(lambda: run(app)) == [False]
+    assert logged(caplog, logging.ERROR) == ["SystemExit has ended the handler of bad, which stays pending"]
 
 
 @once
@@ -76,7 +94,49 @@ def test_harmless_suspect_behind_a_fatal_one_is_finished_and_a_dismissal_ends_th
     assert (run(app), run(app), app.notes(), attempts(app)) == (False, True, ["harmless"], ["attempt:bad"])
     app.outbox.dismiss("bad")
     caplog.clear()
-    assert (run(app), "ended while" in caplog.text, "attempt:bad" in attempts(app)) == (True, False, False)
+    assert (run(app), "not come back" in caplog.text, "attempt:bad" in attempts(app)) == (True, False, False)
+
+
+@once
+def test_handler_that_is_fatal_for_all_its_entries_lets_the_fourth_worker_stay_up(app, monkeypatch):
+    app.on("done", "fatal", lambda *_: sys.exit())
+    for number in range(10):
+        app.promise(f"bad{number}", 1, then="fatal")
+    app.promise("free")
+    assert (run(app), run(app), app.notes(), run(app), run(app)) == (False, False, ["free"], False, True)
+    monkeypatch.setattr(fatal, "HANDLER_PAUSE_S", 0)
+    assert not run(app)
+
+
+@once
+def test_other_entries_of_the_same_handler_go_before_the_fatal_one(app):
+    app.on("done", "render", lambda session, tx, data: sys.exit() if tx.tx_id == "bad" else app.note(session, tx.tx_id))
+    for tx_id in "bad", "a", "b":
+        app.promise(tx_id, then="render")
+    assert (run(app), run(app), app.notes()) == (False, False, ["a", "b"])
+
+
+@once
+def test_backlog_of_a_fixed_handler_is_finished_in_the_first_step(app):
+    app.promise("a"), app.promise("b")
+    with patch.object(BlockingDatabase, "call_handler", side_effect=ZeroDivisionError):
+        app.outbox.flush()
+    app.promise("new")
+    assert (run(app, steps=1), app.notes()) == (True, ["a", "b", "new"])
+
+
+@once
+def test_only_the_first_pass_asks_the_bank_and_only_about_entries_with_a_handler(app, ledger):
+    app.on("done", "sale", lambda session, tx, data: app.add(session, move("bob", "cy", 1), then="note"))
+    app.promise("plain", then=None), app.promise("sale", then="sale")
+    with (
+        patch.object(fatal, "log") as log,
+        patch.object(ledger, "get_transaction", wraps=ledger.get_transaction) as get,
+    ):
+        app.client = ledger
+        with patch.object(Sender, "require_last_payment"), patch.object(worker, "scan_bank", return_value=False):
+            run(app)
+    assert (get.call_args_list, app.notes(), log.mock_calls) == ([call("sale")], ["sale:on_done"], [])
 
 
 @once
@@ -85,7 +145,7 @@ def test_worker_writes_no_more_for_an_ordinary_entry_than_flush(app, ledger):
         app.promise(tx_id, move("ann", "bob", 1))
         with patch.object(BlockingDatabase, "execute", autospec=True, side_effect=BlockingDatabase.execute) as execute:
             work()
-        words = [str(call.args[2]).split()[0] for call in execute.call_args_list]
+        words = [str(made.args[2]).split()[0] for made in execute.call_args_list]
         return [word for word in words if word in ("INSERT", "UPDATE", "DELETE")]
 
     with patch.object(worker, "scan_bank", return_value=True):

@@ -23,7 +23,7 @@ from django.core.management import call_command
 django.setup()
 call_command("migrate", run_syncdb=True, verbosity=0)
 
-from bankd.errors import InsufficientFunds
+from bankd.errors import IdConflict, InsufficientFunds
 from shop.ledger import Order, bank, buy, outbox, place_order
 
 for order_id in "aabb":
@@ -33,6 +33,8 @@ assert [buy(Mock(**{"user.username": "ann"}), order_id).status_code for order_id
 outbox.on_done("order_v2")(print)
 with patch.object(outbox, "add", lambda *args, add=outbox.add, **kw: add(*args, **kw | {"then": "order_v2"})):
     assert buy(Mock(**{"user.username": "ann"}), "c").status_code == 201  # a retry across a deploy
+with pytest.raises(IdConflict):
+    place_order("c", "ann", 31)
 print(*[order.state for order in Order.objects.order_by("id")], bank.get_balance("shop").balance)
 """
 RESTORES = """

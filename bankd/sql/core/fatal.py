@@ -3,33 +3,37 @@
 A *handler* is the application's callback for the outcome of an *entry*, a payment in the outbox. If it calls
 `sys.exit`, crashes, or is killed for its memory, the entry stays pending, and the next worker would try it first again.
 
-Such a death leaves one trace: the entry is pending, although the bank has decided it. So in its first pass over the
-pending entries, a worker *suspects* each such entry, and sends the others first. Most suspects are harmless, as after a
-deploy. So the next pass tries them, but first commits an *attempt* to `bankd_checkpoints`, and deletes it afterwards. A
-worker that finds an attempt knows that the process has ended during it, and pauses the entry. No other entry costs a
-write.
+Such a death leaves one trace: the entry is pending, although the bank has decided it. A starting worker *suspects* each
+such entry, and its first step goes over the pending entries in three passes, from the safest to the riskiest:
+
+1. The entries whose handler has no suspect.
+2. The other entries that are no suspects.
+3. The suspects. Most are harmless, as after a deploy.
+
+Before it tries a suspect, the worker commits an *attempt* to `bankd_checkpoints`, and it deletes that afterwards. So a
+worker that finds an attempt knows that a process has ended during it, and pauses the entry. No other entry costs a
+write. A handler with several suspects may be fatal for all its entries, so these wait a little, too.
 """
 
 import time
+from collections import defaultdict
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
+from enum import Enum, auto
 from typing import Any, Final
 
 import attrs
 
 from bankd.sql.core.background import log
 from bankd.sql.core.entries import Entry, State
-from bankd.sql.core.sender import Sender
+from bankd.sql.core.results import failure
+from bankd.sql.core.sender import Postponed, Sender
 
-# The pause doubles with each attempt. The first is long enough that systemd, which by default gives up after five
-# starts in 10 seconds, keeps restarting the worker.
-PAUSE_S_MIN: Final = 15.0
+# By default, systemd gives up a service after five starts in 10 seconds. Both pauses keep a worker up for longer.
+HANDLER_PAUSE_S: Final = 10.0  # It ends first, so that a fatal entry cannot starve the others of its handler.
+PAUSE_S_MIN: Final = 15.0  # of one entry; it doubles with each attempt
 PAUSE_S_MAX: Final = 300.0
 _PREFIX: Final = "attempt:"  # begins the name of the row, and the id follows
-
-
-class Postponed(Exception):
-    """The entry is a suspect whose turn has not come, or it waits for one."""
 
 
 @attrs.frozen
@@ -38,46 +42,66 @@ class _Suspect:
     due_s: float  # by the monotonic clock
 
 
+class _Pass(Enum):
+    OTHER_HANDLERS = auto()
+    NO_SUSPECTS = auto()
+    ALL = auto()
+
+
 @attrs.define(eq=False)
 class Suspects:
-    """The suspects of one worker. The worker ends the first pass by clearing `is_first_pass`."""
+    """The suspects of one worker. Call `read_attempts` first."""
 
-    is_first_pass: bool = True
-    _by_id: dict[str, _Suspect] = attrs.field(factory=dict)
+    _current: _Pass = _Pass.OTHER_HANDLERS
+    _by_handler: defaultdict[str, dict[str, _Suspect]] = attrs.Factory(lambda: defaultdict(dict))  # and by id
+    _with_attempts: set[str] = attrs.Factory(set)  # the handlers in which a process has ended
+    _started_s: float = 0.0
 
     async def read_attempts(self, sender: Sender[Any]) -> None:
         """Pause each entry in whose attempt a process has ended. Delete the attempts of entries that have ended."""
         database = sender.entries.database
+        self._started_s = time.monotonic()
         for tx_id in await database.rows_named(_PREFIX):
             entry = await sender.entries.find(tx_id)
             if entry is None or entry.state != State.PENDING:
-                await self._clear(sender, tx_id)
+                await _delete_attempt(sender, tx_id)
             elif row := await database.read_checkpoint(_PREFIX + tx_id):
                 pause_s = min(PAUSE_S_MIN * 2 ** min(row["attempts"] - 1, 10), PAUSE_S_MAX)
-                self._by_id[tx_id] = _Suspect(row["attempts"], time.monotonic() + pause_s)
+                self._by_handler[entry.handler][tx_id] = _Suspect(row["attempts"], self._started_s + pause_s)
+                self._with_attempts.add(entry.handler)
                 log.error(
-                    "a worker's process has ended while it finished %s, so the entry waits for %g s. Look at its "
-                    "handler %r: it may call sys.exit, crash, or use too much memory",
+                    "a worker has not come back from finishing %s, so the entry waits for %g s. Unless that worker was "
+                    "stopped or is still busy, look at the handler %r, which may exit, crash, or run out of memory",
                     tx_id, pause_s, entry.handler,
                 )  # fmt: skip
+
+    def end_pass(self) -> bool:
+        """Note that a pass over all pending entries has ended. Return whether another must follow at once."""
+        if self._current is _Pass.ALL or not any(self._by_handler.values()):
+            self._current = _Pass.ALL
+            return False
+        self._current = _Pass.NO_SUSPECTS if self._current is _Pass.OTHER_HANDLERS else _Pass.ALL
+        return True
 
     @asynccontextmanager
     async def guard(self, sender: Sender[Any], entry: Entry) -> AsyncIterator[None]:
         """Wrap the sending of an entry, and its handler. Raises Postponed."""
-        tx_id = entry.tx_id
-        is_untested = self.is_first_pass and entry.handler and entry.state == State.PENDING and tx_id not in self._by_id
-        if is_untested and await sender.bank.get_transaction(tx_id) is not None:
-            self._by_id[tx_id] = _Suspect(attempts=0, due_s=0.0)
+        tx_id, suspects = entry.tx_id, self._by_handler[entry.handler]
+        is_untested = self._current is _Pass.OTHER_HANDLERS and entry.handler and tx_id not in suspects
+        if is_untested and entry.state == State.PENDING and await sender.bank.get_transaction(tx_id) is not None:
+            suspects[tx_id] = _Suspect(attempts=0, due_s=0.0)
             log.warning(
                 "the bank has decided %s, but its handler %r has not finished. In case that handler has ended a "
                 "process, this worker sends the other entries first",
                 tx_id, entry.handler,
             )  # fmt: skip
-        if (suspect := self._by_id.get(tx_id)) is None:
+        if suspects and self._must_wait(entry):
+            has_failed = tx_id in suspects and suspects[tx_id].attempts
+            message = f"the handler {entry.handler!r} of {tx_id} has ended a process, and is paused"
+            raise Postponed(failure("NOT_RECORDED", message, handler=entry.handler) if has_failed else None)
+        if (suspect := suspects.pop(tx_id, None)) is None:
             yield
             return
-        if self.is_first_pass or time.monotonic() < suspect.due_s:
-            raise Postponed
         database = sender.entries.database
         with suppress(*database.errors):  # A role that may not write the attempt must still finish the entry.
             async with sender.entries.transaction() as session:
@@ -85,11 +109,21 @@ class Suspects:
         try:
             yield
         except Exception:  # The process lives on. SystemExit is no Exception, and leaves the attempt in place.
-            await self._clear(sender, tx_id)
+            await _delete_attempt(sender, tx_id)
             raise
-        await self._clear(sender, tx_id)
+        await _delete_attempt(sender, tx_id)
 
-    async def _clear(self, sender: Sender[Any], tx_id: str) -> None:
-        self._by_id.pop(tx_id, None)
-        with suppress(*sender.entries.database.errors):  # The next worker deletes it, or pauses the entry once.
-            await sender.entries.database.delete_rows([_PREFIX + tx_id])
+    def _must_wait(self, entry: Entry) -> bool:
+        """Return whether an entry whose handler has suspects must wait."""
+        suspects, now_s = self._by_handler[entry.handler], time.monotonic()
+        is_handler_paused = len(suspects) > 1 and now_s < self._started_s + HANDLER_PAUSE_S
+        if (suspect := suspects.get(entry.tx_id)) is None:
+            return self._current is _Pass.OTHER_HANDLERS or is_handler_paused
+        # Until a process has ended in an attempt, the suspects may be the backlog of a handler that a deploy has fixed.
+        is_paused = now_s < suspect.due_s or (is_handler_paused and entry.handler in self._with_attempts)
+        return self._current is not _Pass.ALL or is_paused
+
+
+async def _delete_attempt(sender: Sender[Any], tx_id: str) -> None:
+    with suppress(*sender.entries.database.errors):  # The next worker deletes it, or pauses the entry once.
+        await sender.entries.database.delete_rows([_PREFIX + tx_id])

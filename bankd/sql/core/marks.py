@@ -7,7 +7,7 @@ operator before it pays anything that may have been paid already.
 A *mark* is a row of `bankd_checkpoints`, so it needs no migration. Older releases ignore it. An entry with any mark but
 APPROVED is *in question*. A mark stops senders only while its entry is pending, but stays until a repair succeeds. If
 the handler of a marked entry adds entries (*follow-ups*), they are marked in the same transaction, so no sender ever
-sees them unmarked.
+sees them unmarked. A second row names the entry that has added such a follow-up, for the repair's list (reviews.py).
 """
 
 from collections.abc import Collection
@@ -28,6 +28,7 @@ class Mark(StrEnum):
 
 
 _PREFIX: Final = "repair:"  # begins the name of the row, and the id follows
+_ADDED_BY: Final = "added_by:"  # the same for the row that names the handled entry
 IS_IN_QUESTION: Final = f"""EXISTS (
     SELECT 1 FROM bankd_checkpoints WHERE name = '{_PREFIX}' || bankd_outbox.tx_id AND value <> '{Mark.APPROVED}')"""
 # SQLite needs `WHERE true` to parse an ON CONFLICT after a SELECT.
@@ -38,14 +39,21 @@ _PUT: Final = with_rows(
     tx_id="text",
     mark="text",
 )
-_FORGET_ENDED: Final = f"""
+_PUT_ADDED_BY: Final = "INSERT INTO bankd_checkpoints (name, value) VALUES (:name, :handled) ON CONFLICT DO NOTHING"
+_READ: Final = "SELECT value FROM bankd_checkpoints WHERE name = :name"
+_FORGET_ENDED: Final = """
     DELETE FROM bankd_checkpoints WHERE name LIKE :names AND NOT EXISTS (
-        SELECT 1 FROM bankd_outbox WHERE tx_id = substr(name, {len(_PREFIX) + 1}) AND state = 'pending')"""
+        SELECT 1 FROM bankd_outbox WHERE tx_id = substr(name, CAST(:id_start AS integer)) AND state = 'pending')"""
 
 
 async def read(database: Database[S], session: S, tx_id: str) -> str | None:
-    query = "SELECT value FROM bankd_checkpoints WHERE name = :name"
-    rows = await database.execute(session, query, name=_PREFIX + tx_id)
+    rows = await database.execute(session, _READ, name=_PREFIX + tx_id)
+    return rows[0][0] if rows else None
+
+
+async def added_by(database: Database[S], tx_id: str) -> str | None:
+    """Return the id of the marked entry whose handler has added this one, if there is one."""
+    rows = await database.execute_alone(_READ, name=_ADDED_BY + tx_id)
     return rows[0][0] if rows else None
 
 
@@ -68,6 +76,8 @@ async def pass_on(database: Database[S], session: S, handled: str, added: Collec
     """
     if added and (mark := await read(database, session, handled)):
         await put(database, session, added, Mark.APPROVED if mark == Mark.APPROVED and is_paid else Mark.ADDED)
+        for tx_id in sorted(added):
+            await database.execute(session, _PUT_ADDED_BY, name=_ADDED_BY + tx_id, handled=handled)
 
 
 async def take_back(database: Database[S], session: S, tx_ids: Collection[str]) -> None:
@@ -83,4 +93,5 @@ async def take_back(database: Database[S], session: S, tx_ids: Collection[str]) 
 
 async def forget_ended(database: Database[S]) -> None:
     """Delete the marks of all ids that have no pending entry."""
-    await database.execute_alone(_FORGET_ENDED, names=f"{_PREFIX}%")
+    for prefix in _PREFIX, _ADDED_BY:
+        await database.execute_alone(_FORGET_ENDED, names=f"{prefix}%", id_start=len(prefix) + 1)

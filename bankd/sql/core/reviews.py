@@ -30,7 +30,7 @@ _SET_LISTED: Final = "UPDATE bankd_checkpoints SET value = :value WHERE name = :
 class Cause(StrEnum):
     REFUND = "refund"  # The handler sees a refund, which may have come after its first run.
     SKIPPED = "skipped"  # The payment is recorded or dismissed without its handler.
-    LATE = "late"  # `adopt` runs the handler after that of a later payment, so it may find other rows.
+    LATE = "late"  # The handler of a lost payment runs after that of a later one, so it may find other rows.
     REPLACED = "replaced"  # The bank's payment replaces an entry that had other legs, other data or another handler.
 
 
@@ -56,7 +56,7 @@ async def note(database: Database[S], session: S, review: Review) -> None:
         if not (denial := rights.describe_denial(error)):
             raise
         await database.execute(session, "ROLLBACK TO SAVEPOINT bankd_review")
-        log.warning("no repair will list %s as an order to check, because of %s", review.order_id, denial)
+        log.warning("no repair will list %s to be checked, because of %s", review.tx_id, denial)
     await database.execute(session, "RELEASE SAVEPOINT bankd_review")
 
 

@@ -21,9 +21,9 @@ from bankd.sql.core.background import is_permanent, log
 from bankd.sql.core.checking import findings, scan_bank
 from bankd.sql.core.database import BATCH_ROWS, S
 from bankd.sql.core.entries import Entry, State
-from bankd.sql.core.fatal import Postponed, Suspects
+from bankd.sql.core.fatal import Suspects
 from bankd.sql.core.results import Pending
-from bankd.sql.core.sender import Sender
+from bankd.sql.core.sender import Postponed, Sender
 
 POLL_S: Final = 1.0
 HEAD_START_NS: Final = 10**9  # The process that has added an entry usually sends it within this time.
@@ -161,7 +161,10 @@ class _Work:
 
 @attrs.define(eq=False)
 class Worker(Generic[S]):
-    """The state of one `run`. Pauses are kept in memory, so a deploy with a fixed handler retries at once."""
+    """The state of one `run`. Pauses are kept in memory, so a deploy with a fixed handler retries at once.
+
+    Only an entry whose handler has ended a process waits after a restart (fatal.py).
+    """
 
     _new_sender: Callable[[], Sender[S]]
     _prefix: str  # limits the check to a tenant's accounts; "" for all accounts
@@ -212,7 +215,8 @@ class Worker(Generic[S]):
             await rights.warn_of_row_security(sender.entries.database)
             self._has_started = True
         unfinished = await flush(sender, self._is_due, on_failure)
-        self._suspects.is_first_pass = False
+        while self._suspects.end_pass():
+            unfinished = await flush(sender, self._is_due, on_failure)
         self._pauses = {tx_id: pause for tx_id, pause in self._pauses.items() if tx_id in unfinished}
         if time.monotonic() < self._check_at_s or self._is_stopped():
             return POLL_S

@@ -2,7 +2,7 @@
 
 import logging
 import re
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from itertools import count
 from unittest.mock import patch
 
@@ -105,8 +105,10 @@ def test_order_is_listed_if_a_deploy_has_changed_its_follow_up(app, ledger):
     app.outbox.on_lost("sale")(lambda tx: None)
     with lost_by_database(app):
         fee = 1
-        app.pay("sale", then="sale"), app.outbox.flush()
+        app.pay("sale", then="sale"), app.pay("other"), app.outbox.flush()
     fee = 2
+    assert not app.outbox.repair().ok  # It stops between the order and its follow-up.
+    app.outbox.on_lost("note")(lambda tx: None)
     [(order_id, detail)] = listed(app.outbox.repair()).items()
     assert (order_id, balances_of(ledger)["cy"]) == ("sale", 1)
     assert detail.startswith("its follow-up fee-of-sale was added again with other legs")
@@ -150,8 +152,41 @@ def test_refund_and_capture_whose_handlers_run_late_name_their_orders(app):
     late = "its handler has run after that of a later payment"
     assert listed(app.outbox.repair()) == {
         "order:1:refund": f"{late}; it refunds order:1",
-        "bill": f"{late}; it changes the hold of hold",
+        "bill": f"{late}; it acts on a hold placed by hold",
     }
+
+
+@once
+@pytest.mark.parametrize("recorder", ["retry", "adopt", "repair"])
+def test_lost_order_that_is_added_again_after_a_later_one_is_listed(app, recorder):
+    with lost_by_database(app):
+        app.pay("first"), app.pay("second")
+    app.pay("second"), app.promise("first")
+    if recorder == "adopt":
+        app.query("UPDATE bankd_outbox SET added_ns = 1")  # `adopt` depends on no clock.
+        app.outbox.adopt("first", then="note")
+    elif recorder == "retry":
+        app.outbox.send("first")
+    assert listed(app.outbox.repair()) == {"first": "its handler has run after that of a later payment"}
+
+
+@once
+def test_handler_that_runs_late_after_an_everyday_failure_is_not_listed(app, ledger):
+    ledger.clock.advance(datetime.now(UTC) - ledger.clock.now + DAY)
+    app.promise("first")
+    with patch.object(app, "note", side_effect=ZeroDivisionError):
+        app.outbox.flush()
+    app.pay("second"), app.outbox.flush()
+    assert (str(app.outbox.repair()), app.notes()) == (AGREE, ["first", "second"])
+
+
+@once
+def test_dismissed_payment_that_the_bank_has_lost_leaves_no_review(app, restore):
+    app.pay("a", 50)
+    restore().transfer("ann", "cy", 100)
+    assert not app.outbox.repair().ok
+    app.outbox.dismiss("a")
+    assert app.query("SELECT name FROM bankd_checkpoints WHERE name LIKE 'review%'") == []
 
 
 @once

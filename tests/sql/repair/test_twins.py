@@ -67,9 +67,13 @@ class Shop:
             )
             self.add(session, order, payment, self.id_of(tx.tx_id, name), depth + 1, random.choice(["step", None]))
 
+    def request(self, order, payment, tx_id, key):
+        with self.app.transaction() as session:
+            self.add(session, order, payment, tx_id, key=key)
+
     def trade(self, random, has_keys):
         """Sell, amend and refund orders, and return a backup. Some follow-ups stay pending."""
-        app, placed = self.app, set()
+        app, placed, self.requests = self.app, set(), []
         backup_at, worker_odds = random.randrange(10), random.choice([0, 0.3, 0.9])
         for step in range(14):
             order = random.choice(ORDERS)
@@ -83,8 +87,8 @@ class Shop:
                 if row.ok and row.kind in ("transfer", "capture"):
                     amount = random.choice([1, row.amount])
                     tx_id, payment = f"refund-{step}", [legs.transfer("shop", "buyer", amount, reverses=row.tx_id)]
-            with app.transaction() as session:
-                self.add(session, order, payment, tx_id, key=order if has_keys else None)
+            self.requests.append((order, payment, tx_id, order if has_keys else None))
+            self.request(*self.requests[-1])
             if step == backup_at:
                 backup = app.dump()
             with suppress(errors.TransferRefused):
@@ -137,6 +141,8 @@ class Shop:
                 self.last_ordered_index = history(self.bank)[-1].index
             if is_restored:
                 app.restore(backup)
+                for request in random.sample(self.requests, random.choice([0, 0, 3])):  # Clients retry.
+                    self.request(*request)
                 if is_worker_first:
                     app.outbox.flush()
                 result = self.repair(random)

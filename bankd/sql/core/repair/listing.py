@@ -42,7 +42,7 @@ async def list_orders(run: Run, sender: Sender[Any]) -> list[Review]:
         follow_ups = [tx_id for tx_id in under[order.tx_id] if tx_id not in refunds]
         related = {
             "it refunds": await _transaction_ids(sender.bank, [leg.reverses for leg in order.legs]),
-            "it changes the hold of": await _transaction_ids(sender.bank, [leg.hold for leg in order.legs]),
+            "it acts on a hold placed by": await _transaction_ids(sender.bank, [leg.hold for leg in order.legs]),
             "refunded by": refunds,
             "paid under its id:": follow_ups,
         }

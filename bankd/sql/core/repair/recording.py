@@ -62,7 +62,6 @@ class Recorder(Generic[S]):
         self._last_pending = 0  # the highest row id that `_look_up_pending` has read
         self._on_done_names = sender.handlers.on_done_names
         self._handled: set[str] = set()  # the ids whose handlers this run has called, or in a dry run would call
-        self._order_of: dict[str, str] = {}  # by the id of each entry that a handler has added in this run
         self._last_handled: Transaction | None = None  # the latest payment so far that has an `on_done` handler
 
     async def find(self) -> None:
@@ -102,7 +101,6 @@ class Recorder(Generic[S]):
                     await self._ask_about_overtaken()
                 return False
             await self._look_up(self._sender.follow_ups)  # the ids of the entries that the handler has added
-            self._order_of |= dict.fromkeys(self._sender.follow_ups, decided[0])
             self._sender.follow_ups.clear()
             done += 1
             self._run.report("recording", done, len(self._decided_ids))
@@ -227,7 +225,10 @@ class Recorder(Generic[S]):
         """
         entry = stored if new_content is None else new_content
         if not self._run.is_dry:
-            recorded = await self._sender.record(entry, outcome, None, replaces=stored, is_awaited=False)
+            found = []
+            if isinstance(outcome, Transaction) and entry.handler in self._on_done_names:
+                found = await self._sender.review_if_late(outcome)
+            recorded = await self._sender.record(entry, outcome, None, replaces=stored, is_awaited=False, found=found)
             if recorded is None:
                 return False
         if isinstance(outcome, Transaction):
@@ -251,8 +252,7 @@ class Recorder(Generic[S]):
             if entry is None:  # A check with `from_start` has deleted the row. Create it again, and retry.
                 await adopting.note_paid(self._sender, tx_id)
                 return False
-            order_id = self._order_of.get(tx_id, tx_id)
-            if not await adopting.replace_entry(self._sender, entry, payment, handler, data_json(data), order_id):
+            if not await adopting.replace_entry(self._sender, entry, payment, handler, data_json(data)):
                 return False
         self._run.note("adopt", tx_id, self._note_handled(handler, payment))
         return True
