@@ -84,7 +84,8 @@ def test_pause_grows_and_a_fixed_handler_runs_after_it(app, caplog):
 
 
 @once
-def test_harmless_suspect_behind_a_fatal_one_is_finished_and_a_dismissal_ends_the_alarm(app, caplog):
+def test_harmless_suspect_behind_a_fatal_one_is_finished_and_a_dismissal_ends_the_alarm(app, caplog, monkeypatch):
+    monkeypatch.setattr(fatal, "UNTRIED_PAUSE_S", 0)
     app.on("done", "fatal", lambda *_: sys.exit())
     app.on("done", "broken", lambda *_: 1 / 0)
     for tx_id, then in {"bad": "fatal", "harmless": "note", "broken": "broken"}.items():
@@ -98,12 +99,14 @@ def test_harmless_suspect_behind_a_fatal_one_is_finished_and_a_dismissal_ends_th
 
 
 @once
-def test_handler_that_is_fatal_for_all_its_entries_lets_the_fourth_worker_stay_up(app, monkeypatch):
-    app.on("done", "fatal", lambda *_: sys.exit())
-    for number in range(10):
-        app.promise(f"bad{number}", 1, then="fatal")
+@pytest.mark.parametrize("names", ["a", "ab"])
+def test_handlers_that_are_fatal_for_all_their_entries_let_the_fourth_worker_stay_up(app, monkeypatch, names):
+    for name in names:
+        app.on("done", name, lambda *_: sys.exit())
+        for number in range(5):
+            app.promise(f"{name}{number}", 1, then=name)
     app.promise("free")
-    assert (run(app), run(app), app.notes(), run(app), run(app)) == (False, False, ["free"], False, True)
+    assert ([run(app) for _ in range(4)], app.notes()) == ([False, False, False, True], ["free"])
     monkeypatch.setattr(fatal, "HANDLER_PAUSE_S", 0)
     assert not run(app)
 

@@ -12,7 +12,7 @@ such entry, and its first step goes over the pending entries in three passes, fr
 
 Before it tries a suspect, the worker commits an *attempt* to `bankd_checkpoints`, and it deletes that afterwards. So a
 worker that finds an attempt knows that a process has ended during it, and pauses the entry. No other entry costs a
-write. A handler with several suspects may be fatal for all its entries, so these wait a little, too.
+write. Several suspects may mean that a handler is fatal for all its entries, so those wait a little, too.
 """
 
 import time
@@ -29,8 +29,10 @@ from bankd.sql.core.entries import Entry, State
 from bankd.sql.core.results import failure
 from bankd.sql.core.sender import Postponed, Sender
 
-# By default, systemd gives up a service after five starts in 10 seconds. Both pauses keep a worker up for longer.
-HANDLER_PAUSE_S: Final = 10.0  # It ends first, so that a fatal entry cannot starve the others of its handler.
+# By default, systemd gives up a service after five starts in 10 seconds. These pauses keep a worker up for longer.
+# They end in the order of the passes, so that a fatal entry cannot starve the others of its handler.
+HANDLER_PAUSE_S: Final = 10.0  # of the other entries of a handler with suspects
+UNTRIED_PAUSE_S: Final = 13.0  # of a suspect without an attempt
 PAUSE_S_MIN: Final = 15.0  # of one entry; it doubles with each attempt
 PAUSE_S_MAX: Final = 300.0
 _PREFIX: Final = "attempt:"  # begins the name of the row, and the id follows
@@ -96,8 +98,8 @@ class Suspects:
                 tx_id, entry.handler,
             )  # fmt: skip
         if suspects and self._must_wait(entry):
-            has_failed = tx_id in suspects and suspects[tx_id].attempts
-            message = f"the handler {entry.handler!r} of {tx_id} has ended a process, and is paused"
+            has_failed = tx_id in suspects and entry.handler in self._with_attempts
+            message = f"the handler {entry.handler!r} of {tx_id} has ended a process, so it is paused"
             raise Postponed(failure("NOT_RECORDED", message, handler=entry.handler) if has_failed else None)
         if (suspect := suspects.pop(tx_id, None)) is None:
             yield
@@ -115,12 +117,12 @@ class Suspects:
 
     def _must_wait(self, entry: Entry) -> bool:
         """Return whether an entry whose handler has suspects must wait."""
-        suspects, now_s = self._by_handler[entry.handler], time.monotonic()
-        is_handler_paused = len(suspects) > 1 and now_s < self._started_s + HANDLER_PAUSE_S
-        if (suspect := suspects.get(entry.tx_id)) is None:
-            return self._current is _Pass.OTHER_HANDLERS or is_handler_paused
+        now_s = time.monotonic()
+        are_several = sum(map(len, self._by_handler.values())) > 1
+        if (suspect := self._by_handler[entry.handler].get(entry.tx_id)) is None:
+            return self._current is _Pass.OTHER_HANDLERS or (are_several and now_s < self._started_s + HANDLER_PAUSE_S)
         # Until a process has ended in an attempt, the suspects may be the backlog of a handler that a deploy has fixed.
-        is_paused = now_s < suspect.due_s or (is_handler_paused and entry.handler in self._with_attempts)
+        is_paused = now_s < suspect.due_s or (bool(self._with_attempts) and now_s < self._started_s + UNTRIED_PAUSE_S)
         return self._current is not _Pass.ALL or is_paused
 
 

@@ -221,7 +221,7 @@ def test_pending_capture_of_an_open_hold_is_sent_for_a_lost_payment(app, ledger,
     pay_unrecorded(app, ledger, {"bill": [legs.capture("h", 80, **PAIR)]})
     app.pay("payout", move("bob", "cy", 70))
     bank = restore(0, HOLD)
-    assert lines(app.outbox.repair()) == ["send bill", "resend payout", "record bill"]
+    assert lines(app.outbox.repair()) == ["send bill", "resend payout", "record bill", "check bill"]
     assert balances_of(bank) == balances_of(ledger)
 
 

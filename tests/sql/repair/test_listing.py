@@ -157,16 +157,19 @@ def test_refund_and_capture_whose_handlers_run_late_name_their_orders(app):
 
 
 @once
-@pytest.mark.parametrize("recorder", ["retry", "adopt", "repair"])
+@pytest.mark.parametrize("recorder", ["retry", "adopt", "repair", "begin"])
 def test_lost_order_that_is_added_again_after_a_later_one_is_listed(app, recorder):
     with lost_by_database(app):
         app.pay("first"), app.pay("second")
-    app.pay("second"), app.promise("first")
+    app.pay("second"), app.promise("first", key="k")
     if recorder == "adopt":
         app.query("UPDATE bankd_outbox SET added_ns = 1")  # `adopt` depends on no clock.
         app.outbox.adopt("first", then="note")
     elif recorder == "retry":
         app.outbox.send("first")
+    elif recorder == "begin":
+        with app.begin("k"):
+            assert app.notes() == ["first", "second"]
     assert listed(app.outbox.repair()) == {"first": "its handler has run after that of a later payment"}
 
 

@@ -51,7 +51,8 @@ def test_log_entry_finds_its_order_and_the_pending_entry_that_it_needs(app, ledg
         app.outbox.send(tx_id)
     bank = restore()
     plan = ["resend first", "send p", "resend b", "resend a"]
-    assert (lines(app.outbox.repair(dry_run=True)), lines(app.outbox.repair())) == (plan, [*plan, "record p"])
+    assert lines(app.outbox.repair(dry_run=True)) == plan
+    assert lines(app.outbox.repair()) == [*plan, "record p", "check p"]  # Its handler runs after those of "a" and "b".
     assert (balances_of(bank), app.notes()) == (balances_of(ledger), ["a", "b", "first", "p"])
 
 

@@ -28,6 +28,11 @@ class BankCommand(BaseCommand):
             raise CommandError(f"DATABASE_FAILED: {error}") from error
         except (NodeError, Misconfigured) as error:
             raise CommandError(error) from error
+        except SystemExit as error:
+            if error.code:
+                raise
+            # The exit code 0 would say that a repair is done, and that a worker needs no restart.
+            raise CommandError("the command was ended halfway, as by a handler that calls sys.exit") from error
 
 
 def from_setting(name: str, kind: type[T]) -> T:

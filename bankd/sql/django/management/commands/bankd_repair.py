@@ -45,8 +45,6 @@ class Command(BankCommand):
                 result = outbox.repair(*more_outboxes, prefixes=prefix, report=report if verbosity else None, **flags)
             except ValueError as error:
                 raise CommandError(error) from error
-            except SystemExit as error:  # Its exit code may be 0, which would say that the repair is done.
-                raise CommandError("SystemExit, as from a handler's sys.exit, has ended the repair halfway") from error
         self.stdout.write(str(result))
         if not result.ok:
             advice = "make the calls in manage.py shell; repair(send_new=True) is bankd_repair --send-new"
