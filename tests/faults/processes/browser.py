@@ -33,7 +33,8 @@ class Page:
     def press(self, *keys):
         """Press keys, and return the id of the element that has the focus."""
         webdriver.ActionChains(self.browser).send_keys(*keys).perform()
-        return self.browser.switch_to.active_element.get_attribute("id")
+        # One command, because the keys may load another page between two.
+        return self.browser.execute_script("return document.activeElement?.id")
 
     def errors(self):
         """What the browser complains about, besides lost connections."""
