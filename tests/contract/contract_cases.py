@@ -578,5 +578,6 @@ ELSEWHERE = {
     **dict.fromkeys(("K61", "K62", "K63"), "tests/client/test_cards.py"),
     "K64": "tests/project/compatibility/test_old_programs_and_cards.py",
     "K65": "tests/client/spending/test_figures.py",
+    "K66": "tests/embedded/test_backup_wait.py",
     "K40": "tests/server/gateway/test_holds.py, and tests/core",
 }

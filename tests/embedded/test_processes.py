@@ -53,7 +53,8 @@ def test_children_are_told_to_serve_the_bank_and_keep_no_lock_and_kill_loses_not
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as parent:
         try:
             said = [parent.stdout.readline().strip() for _ in range(5)]
-            assert said == ["FORKED True", "FORKED True", "FORKED True", "DATA_DIR_LOCKED True", "child"]
+            # The third bank is in memory, so it has no folder to serve.
+            assert said == ["FORKED True", "FORKED True", "FORKED False", "DATA_DIR_LOCKED True", "child"]
             with pytest.raises(DataDirLocked, match=f"pid {parent.pid} .*bankd serve"):
                 open_bank(folder)
             lines = []

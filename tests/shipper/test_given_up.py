@@ -67,7 +67,7 @@ def test_rewound_folder_opens_with_a_warning_if_its_base_is_late(rewound, in_fol
 
     is_open, save_base = False, Shipper.save_base
     monkeypatch.setattr(Shipper, "save_base", late)
-    monkeypatch.setattr(backup, "OPEN_REWOUND_S", 0.05)
+    monkeypatch.setattr(backup, "OPEN_BASE_S", 0.05)
     with opened(rewound, in_folder):
         is_open = True
     assert "the next restore would undo that" in caplog.text
