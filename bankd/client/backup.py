@@ -85,7 +85,7 @@ class _BackupCalls:
         return self._local
 
     async def _wait_at_leader(self, server: Driver, timeout_s: float | None) -> None:
-        """Wait until a call of WaitForBackup that has begun after this moment has succeeded, whoever has made it."""
+        """Wait until a call of WaitForBackup that has begun after this moment has succeeded, for any waiter."""
         if self._waits.process != os.getpid():  # The calls of a parent's threads never end in a forked child.
             self._waits = _SharedWaits()
         waits, limit_s = self._waits, self._options.limit_s(timeout_s)

@@ -35,7 +35,7 @@ class FolderStore:
     """
 
     lists_ranges = False  # A listing always scans the whole folder.
-    has_client = True  # There is none to build, so nobody waits for it.
+    has_client = True  # There is none to build, so an opening need not wait for it.
 
     def __init__(self, root: Path, bank_folder: Path | None = None) -> None:
         self.location = str(root)

@@ -41,7 +41,7 @@ def create(lock_path: Path) -> None:
     """
     own = lock_path.with_suffix(_SUFFIX)
     if _archive_files(own.parent) != [own]:
-        _refuse_running_rivals(own)  # Usually this refuses, and then the running shipper has not even paused.
+        _refuse_running_rivals(own)  # Look first, so that an ordinary refusal changes no file.
         _create(own)
         try:
             for rival in _refuse_running_rivals(own):

@@ -210,7 +210,7 @@ class BackupGate:
         self._answer(call, BackupTicket(0))
 
     def expect_shipper(self) -> None:
-        """Note that a shipper runs, although it may not confirm yet. Calls then wait, and are not refused for good."""
+        """Note that a shipper runs, although it may not confirm yet. Calls then wait, and get no final refusal."""
         self._silent_s = 0.0
 
     def _poll(self, call: PendingCall, request: ConfirmBackup) -> None:
