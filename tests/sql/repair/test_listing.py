@@ -86,6 +86,29 @@ def test_orders_with_payments_under_their_ids_come_first(app, ledger):
 
 
 @once
+def test_order_with_only_its_second_leg_refunded_is_listed_with_each_refund(app, ledger):
+    app.outbox.on_lost("note")(lambda tx: None)
+    with lost_by_database(app):
+        second_leg = app.pay("cart", [*move("ann", "cy", 2), *move("ann", "bob", 5)]).legs[1]
+    for tx_id in "back:1", "back:2":
+        ledger.reverse(second_leg.tx_id, amount=1, tx_id=tx_id)
+    assert listed(app.outbox.repair()) == {"cart": "its handler has seen a refund; refunded by back:1, back:2"}
+
+
+@once
+def test_each_line_names_all_causes_and_the_payments_made_before_the_next_order(app, ledger):
+    with lost_by_database(app):
+        order(app), app.pay("order:2", then="order"), app.outbox.flush()
+    for tx_id in "order:1", "order:2":
+        ledger.reverse(tx_id, amount=1, tx_id=f"{tx_id}:refund")
+    app.pay("order:2", then="order"), app.promise("order:1", then="order")
+    assert listed(app.outbox.repair()) == {
+        "order:1": f"its handler has run after that of a later payment; {REFUNDED}",
+        "order:2": REFUNDED.replace("order:1", "order:2"),
+    }
+
+
+@once
 @pytest.mark.parametrize("story", ["not refunded", "handled before the backup", "has no handler"])
 def test_order_whose_handler_has_the_same_input_is_not_listed(app, ledger, story):
     if story == "handled before the backup":
@@ -143,6 +166,18 @@ def test_line_says_that_a_skipped_handler_has_run_since(app):
 
 
 @once
+@pytest.mark.parametrize("recorder", ["retry", "second adopt"])
+def test_order_that_gets_another_handler_is_listed_as_recorded_without_its_own(app, recorder):
+    with lost_by_database(app):
+        app.pay("order:1", then="order")
+    if recorder == "retry":
+        app.pay("order:1", then="note")
+    else:  # Both calls note the same cause.
+        app.outbox.adopt("order:1"), app.outbox.adopt("order:1", then="note")
+    assert (listed(app.outbox.repair()), app.notes()) == ({"order:1": SKIPPED}, ["order:1"])
+
+
+@once
 def test_refund_and_capture_whose_handlers_run_late_name_their_orders(app):
     order(app), app.pay("hold", [legs.hold("ann", "bob", 5)])
     with lost_by_database(app):
@@ -190,6 +225,22 @@ def test_dismissed_payment_that_the_bank_has_lost_leaves_no_review(app, restore)
     assert not app.outbox.repair().ok
     app.outbox.dismiss("a")
     assert app.query("SELECT name FROM bankd_checkpoints WHERE name LIKE 'review%'") == []
+
+
+@once
+def test_dismissed_order_that_both_stores_have_lost_is_not_listed(app, restore):
+    with lost_by_database(app):
+        app.pay("a")
+    app.outbox.check(), app.outbox.dismiss("a")
+    restore()
+    assert str(app.outbox.repair()) == AGREE
+
+
+@once
+def test_order_is_listed_for_a_cause_that_only_a_newer_release_knows(app):
+    app.pay("a")
+    app.query("""INSERT INTO bankd_checkpoints VALUES ('review:new:a', '{"order_id": "a", "listed_ns": 0}')""")
+    assert listed(app.outbox.repair()) == {"a": "a newer release has noted the cause 'new'"}
 
 
 @once
@@ -251,6 +302,17 @@ def test_list_is_returned_and_repeated_if_the_database_fails_at_the_end(app, cap
     with patch.object(reviews, "_SET_LISTED", "UPDATE gone SET value = :value WHERE name = :name"):
         assert listed(app.outbox.repair()) == {"order:1": REFUNDED}
     assert "lists the same orders again" in caplog.text
+    assert listed(app.outbox.repair()) == {"order:1": REFUNDED}
+
+
+@once
+def test_entry_stays_pending_if_the_database_fails_to_write_its_review(app):
+    app.promise("order:1", then="order")
+    with lost_by_database(app):
+        order(app), refund(app)
+    app.query("CREATE TRIGGER fail BEFORE INSERT ON bankd_checkpoints BEGIN SELECT RAISE(ABORT, 'disk full'); END")
+    assert (app.outbox.flush(), app.states()) == (False, {"order:1": "pending"})
+    app.query("DROP TRIGGER fail")
     assert listed(app.outbox.repair()) == {"order:1": REFUNDED}
 
 
