@@ -120,6 +120,24 @@ def test_other_entries_of_the_same_handler_go_before_the_fatal_one(app):
 
 
 @once
+def test_pauses_end_for_a_new_entry_then_for_a_harmless_suspect_and_last_for_the_fatal_one(app):
+    def wait(_):
+        notes_by_second.append(app.notes())
+
+    app.on("done", "render", lambda session, tx, data: sys.exit() if tx.tx_id == "bad" else app.note(session, tx.tx_id))
+    app.promise("bad", then="render"), app.promise("harmless", then="render")
+    with patch.object(BlockingDatabase, "call_handler", side_effect=ZeroDivisionError):
+        app.outbox.flush()
+    assert not run(app)
+    app.promise("new", then="render")
+    notes_by_second = []
+    clock = SimpleNamespace(monotonic=lambda: len(notes_by_second))
+    with patch.object(fatal, "time", clock), pytest.raises(SystemExit):
+        app.outbox.run(stop=SimpleNamespace(is_set=lambda: len(notes_by_second) > 20, wait=wait))
+    assert notes_by_second == [[]] * 10 + [["new"]] * 3 + [["harmless", "new"]] * 2
+
+
+@once
 def test_backlog_of_a_fixed_handler_is_finished_in_the_first_step(app):
     app.promise("a"), app.promise("b")
     with patch.object(BlockingDatabase, "call_handler", side_effect=ZeroDivisionError):
