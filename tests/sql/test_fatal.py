@@ -2,6 +2,7 @@
 
 import logging
 import sys
+from contextlib import suppress
 from types import SimpleNamespace
 from unittest.mock import call, patch
 
@@ -135,6 +136,54 @@ def test_pauses_end_for_a_new_entry_then_for_a_harmless_suspect_and_last_for_the
     with patch.object(fatal, "time", clock), pytest.raises(SystemExit):
         app.outbox.run(stop=SimpleNamespace(is_set=lambda: len(notes_by_second) > 20, wait=wait))
     assert notes_by_second == [[]] * 10 + [["new"]] * 3 + [["harmless", "new"]] * 2
+
+
+def run_by_a_clock(app, seconds, each_second=lambda now: None):
+    """Run a worker for that long, and start it again whenever a handler ends it."""
+    ticks = []
+
+    def wait(_):
+        ticks.append(1)
+        each_second(len(ticks))
+
+    with patch.object(fatal, "time", SimpleNamespace(monotonic=lambda: len(ticks))):
+        while len(ticks) < seconds:
+            with suppress(SystemExit):
+                app.outbox.run(stop=SimpleNamespace(is_set=lambda: len(ticks) >= seconds, wait=wait))
+
+
+def leave_paid_and_pending(app):
+    with patch.object(BlockingDatabase, "call_handler", side_effect=ZeroDivisionError):
+        app.outbox.flush()
+
+
+@once
+def test_steady_stream_of_fatal_entries_does_not_starve_a_handler_with_a_harmless_suspect(app):
+    def add_entries(now):
+        if now % 5 == 0:
+            app.promise(f"bad{now}", 1, then="fatal")
+        if now == 20:
+            app.promise("new", 1)
+
+    app.on("done", "fatal", lambda *_: sys.exit())
+    app.promise("bad", 1, then="fatal"), app.promise("harmless", 1)
+    leave_paid_and_pending(app)
+    run_by_a_clock(app, 40, add_entries)
+    assert app.notes() == ["harmless", "new"]
+
+
+@once
+def test_refund_waits_for_a_harmless_suspect_that_shares_a_fatal_handler(app):
+    def render(session, tx, data):
+        sys.exit() if tx.tx_id == "bad" else app.note(session, f"refunded: {tx.legs[0].reversed}")
+
+    app.on("done", "render", render)
+    app.promise("bad", then="render"), app.promise("good", 10, then="render")
+    leave_paid_and_pending(app)
+    assert not run(app)
+    app.promise("undo", calls.reverse_transaction("good"), then=None)
+    run_by_a_clock(app, 15)
+    assert (app.notes(), app.states()["undo"]) == (["refunded: 0"], "done")
 
 
 @once

@@ -33,6 +33,9 @@ from bankd.sql.core.sender import Postponed, Sender
 # They end in the order of the passes, so that a fatal entry cannot starve the others of its handler.
 HANDLER_PAUSE_S: Final = 10.0  # of the other entries of a handler with suspects
 UNTRIED_PAUSE_S: Final = 13.0  # of a suspect without an attempt
+# Both end this much earlier for a handler in which no attempt has ended a process. Otherwise the new entries of a fatal
+# handler would end each worker before it reaches the entries of that one.
+UNPROVEN_LEAD_S: Final = 4.0
 PAUSE_S_MIN: Final = 15.0  # of one entry; it doubles with each attempt
 PAUSE_S_MAX: Final = 300.0
 _PREFIX: Final = "attempt:"  # begins the name of the row, and the id follows
@@ -98,7 +101,7 @@ class Suspects:
                 tx_id, entry.handler,
             )  # fmt: skip
         if suspects and self._must_wait(entry):
-            has_failed = tx_id in suspects and entry.handler in self._with_attempts
+            has_failed = tx_id in suspects and suspects[tx_id].attempts
             message = f"the handler {entry.handler!r} of {tx_id} has ended a process, so it is paused"
             raise Postponed(failure("NOT_RECORDED", message, handler=entry.handler) if has_failed else None)
         if (suspect := suspects.pop(tx_id, None)) is None:
@@ -117,7 +120,7 @@ class Suspects:
 
     def _must_wait(self, entry: Entry) -> bool:
         """Return whether an entry whose handler has suspects must wait."""
-        now_s = time.monotonic()
+        now_s = time.monotonic() + (0 if entry.handler in self._with_attempts else UNPROVEN_LEAD_S)
         are_several = sum(map(len, self._by_handler.values())) > 1
         if (suspect := self._by_handler[entry.handler].get(entry.tx_id)) is None:
             return self._current is _Pass.OTHER_HANDLERS or (are_several and now_s < self._started_s + HANDLER_PAUSE_S)

@@ -209,6 +209,16 @@ def test_lost_order_that_is_added_again_after_a_later_one_is_listed(app, recorde
 
 
 @once
+def test_lost_order_is_listed_even_if_the_client_itself_had_to_retry(app, faulty_ledger):
+    with lost_by_database(app):
+        app.pay("first"), app.pay("second")
+    app.pay("second"), app.promise("first")
+    app.client.faults.kill_leader()
+    assert not app.outbox.send("first").repeated
+    assert listed(app.outbox.repair()) == {"first": "its handler has run after that of a later payment"}
+
+
+@once
 def test_handler_that_runs_late_after_an_everyday_failure_is_not_listed(app, ledger):
     ledger.clock.advance(datetime.now(UTC) - ledger.clock.now + DAY)
     app.promise("first")
