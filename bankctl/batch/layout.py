@@ -119,7 +119,14 @@ def find_unknown_columns(keys: Sequence[str], layout: Layout, ignored: Collectio
         advice = f"for the day on which a row counts, add --column {shell_word(f'{key}=value_date')}; {advice}"
     columns = "column" if len(unknown) == 1 else "columns"
     names = ", ".join(map(repr, unknown))
-    return f"unknown {columns} {names} ({advice}delete, or add --ignore {shell_word(','.join(unknown))})"
+    return f"unknown {columns} {names} ({advice}delete, or add {flags_to_ignore(unknown)})"
+
+
+def flags_to_ignore(keys: Sequence[str]) -> str:
+    """Return the flags that ignore these columns. --ignore splits at commas, so --column renames a key that has one."""
+    names = {key: key.replace(",", "_") for key in keys}
+    renames = [f"--column {shell_word(f'{key}={name}')}" for key, name in names.items() if name != key]
+    return " ".join([*renames, f"--ignore {shell_word(','.join(names.values()))}"])
 
 
 def how_to_name(missing: Sequence[str]) -> str:

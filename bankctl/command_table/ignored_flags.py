@@ -21,7 +21,7 @@ def ignored_flags(invocation: Invocation) -> Iterator[str]:
     repeatable = {flag.name for flag in command.flags if flag.collect}
     keeps_by_number = command.path == ("backup", "keep") and invocation.values.get("timeline") is not None
     for name, texts in given_flags.items():
-        spelling = f"--{name.replace('_', '-')}"
+        spelling = f"--{name.removesuffix('_').replace('_', '-')}"  # The name of --from is `from_`.
         is_connection_flag = spelling in REMOTE
         if spelling in command.ignores:
             yield f"{spelling} is ignored: {command.typed} has no use for it"

@@ -54,7 +54,7 @@ FILE_FLAGS: Final = (  # see bankctl/batch/source/loading.py
         parse_heading,
         collect=to_headings,
     ),
-    Flag("--ignore", "columns to ignore", "COLUMN,...", parse_columns, default=""),
+    Flag("--ignore", "columns to ignore; may be repeated", "COLUMN,...", parse_columns, default="", collect=tuple),
     Flag(
         "--decimal-mark",
         "the decimal separator of amounts, . or , (decides how 1.250 is read)",

@@ -350,14 +350,16 @@ def flag_value(command: Command, flag: Flag, typed: Typed, environ: Mapping[str,
     # then it is looked up below, like any other flag.
     if not flag.metavar and (flag.name in typed or not flag.env):
         return flag.name in typed
+    may_be_empty = flag.default == ""
     if flag.collect:  # The flag may be repeated, and this function combines its values.
-        values = [parse_value(command, flag.word, flag.parse, text) for text in typed.get(flag.name, ())]
+        texts = typed.get(flag.name, ())
+        values = [parse_value(command, flag.word, flag.parse, text, may_be_empty=may_be_empty) for text in texts]
         try:
             return flag.collect(values)
         except ValueError as error:
             raise usage(f"{flag.word}: {error}", help_hint(command)) from None
     if flag.name in typed:
-        return parse_value(command, flag.word, flag.parse, typed[flag.name][-1], may_be_empty=flag.default == "")
+        return parse_value(command, flag.word, flag.parse, typed[flag.name][-1], may_be_empty=may_be_empty)
     if flag.env and environ.get(flag.env):
         return parse_value(command, flag.env, flag.parse, environ[flag.env])
     return None if flag.default is None else flag.parse(flag.default)

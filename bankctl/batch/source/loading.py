@@ -6,9 +6,9 @@ for parsing them. A `Layout` lists the columns that the command expects.
 """
 
 import os
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from io import BytesIO
-from itertools import groupby
+from itertools import chain, groupby
 from pathlib import Path
 from typing import BinaryIO, Final, TypedDict
 
@@ -43,9 +43,15 @@ class FileFlags(TypedDict):
     sheet: str | None
     encoding: str | None
     column: Mapping[str, str]
-    ignore: Collection[str]
+    ignore: Sequence[Collection[str]]  # the columns of each --ignore
     decimal_mark: str | None
     units: str | None
+
+
+def naming_of(flags: FileFlags, supplied: Mapping[str, str] | None = None) -> Naming:
+    """Return what the flags say about the columns. The columns of all --ignore flags add up."""
+    ignored = tuple(dict.fromkeys(chain.from_iterable(flags["ignore"])))
+    return Naming(ignored, flags["column"], supplied or {})
 
 
 def read_source(context: CommandContext, file: str, layout: Layout, flags: FileFlags) -> Source:
@@ -61,7 +67,7 @@ def read_versions(
 
     `supplied` has the values that flags such as --from give to a whole column. Raises CommandFailed (usage).
     """
-    naming = Naming(flags["ignore"], flags["column"], supplied or {})
+    naming = naming_of(flags, supplied)
     unknown = [name for name in naming.renamed.values() if name not in (*layout.columns, *naming.ignored)]
     if unknown:
         raise usage(f"--column: {layout.item} has no column {unknown[0]}", f"it has {words(layout.columns)}")
@@ -80,7 +86,25 @@ def read_versions(
     is_text = file_format not in ("parquet", "xlsx")
     versions = FileVersions(source) if is_text else converted(context, file, source, layout, flags["sheet"])
     refuse_partition(file, versions.present, layout)
+    last_ignored = flags["ignore"][-1] if flags["ignore"] else ()
+    if any(name in layout.columns and name not in last_ignored for name in naming.ignored):
+        # A workbook is converted again, because the cells of an ignored column lose their number format.
+        original = source if file_format == "xlsx" else versions.present
+        return attrs.evolve(versions, with_last_ignore=ignoring_only(last_ignored, original, layout, flags["sheet"]))
     return versions
+
+
+def ignoring_only(ignored: Collection[str], source: Source, layout: Layout, sheet: str | None) -> FileVersions | None:
+    """Return the file with only these columns ignored, or None for a workbook that is then refused."""
+    source = attrs.evolve(source, naming=attrs.evolve(source.naming, ignored=ignored))
+    if source.form != "xlsx":
+        return FileVersions(source)
+    from bankctl.batch.source.workbook import to_csv
+
+    try:  # The first conversion has printed the warnings.
+        return to_csv(attrs.evolve(source, code_page=None), layout, sheet, warn=lambda _: None)
+    except (Unreadable, BatchInvalid):
+        return None
 
 
 def converted(context: CommandContext, file: str, source: Source, layout: Layout, sheet: str | None) -> FileVersions:

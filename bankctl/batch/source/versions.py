@@ -7,6 +7,7 @@ A row that 0.3.0 has sent must be sent with the same values again. Otherwise it 
 """
 
 from collections.abc import Collection, Mapping, Sequence
+from typing import Any
 
 import attrs
 
@@ -27,6 +28,13 @@ class RowIn030:
 class FileVersions:
     present: Source  # the file in the current reading; a workbook is already converted to CSV
     rows_in_0_3_0: Mapping[int, RowIn030] = attrs.Factory(dict)  # by line
+    # The file as releases up to 0.11.0 read it, if that may differ. They used only the last of several --ignore flags.
+    with_last_ignore: "FileVersions | None" = None
+
+    def with_settings(self, **settings: Any) -> "FileVersions":
+        """Return the same versions, in which these fields of each `Source` are replaced."""
+        older = self.with_last_ignore and self.with_last_ignore.with_settings(**settings)
+        return attrs.evolve(self, present=attrs.evolve(self.present, **settings), with_last_ignore=older)
 
     def in_0_3_0(self) -> Source:
         """Return the whole file as 0.3.0 read it. The result is only for looking up ids, and must not be sent."""

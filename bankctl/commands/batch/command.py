@@ -15,7 +15,7 @@ Two parameters recur. `run` is the name given with --run or --batch-id, which be
 `paid_before` is a message about the rows of a new batch that were paid earlier, or "" if there are none.
 """
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, date, datetime, tzinfo
 from functools import cache, partial
@@ -38,6 +38,7 @@ from bankctl.batch.payment_file import read_batch
 from bankctl.batch.plan import Plan, make_plan, unchecked_plan
 from bankctl.batch.recorded import capture_warning, check_expired, split_warning
 from bankctl.batch.refunded import Refunds
+from bankctl.batch.repeated_ignore import KEPT_LAST_IGNORE, was_sent_with_last_ignore
 from bankctl.batch.report import COLUMNS, DAY_CHARS, line_of
 from bankctl.batch.sender import Prepared, Sending
 from bankctl.batch.sent_before import NEW_OR_CORRECTED, SAME_LABELS, SentBefore, refuse_ignored_columns
@@ -102,10 +103,9 @@ def batch(
     if label and (fault := labels_fault(label)):
         raise usage(fault.replace("labels:", "--label:", 1), "nothing was sent")
     readings = read_versions(context, file, PAYMENTS, flags, {"from": from_} if from_ else None)
-    current_reading = attrs.evolve(
-        readings.present, date_order=date_order, skips_zero_rows=skip_zero_rows, expected_totals=expect_total
+    readings = readings.with_settings(
+        date_order=date_order, skips_zero_rows=skip_zero_rows, expected_totals=expect_total
     )
-    readings = attrs.evolve(readings, present=current_reading)
     export_flags = ExportFlags(force_expired, keep_forced, keep_dates, timezone)
 
     def plan_with(ledger: Lookups) -> Plan:
@@ -125,7 +125,7 @@ def batch(
 
     try:
         source, payments = read_payments(context, readings, label, run, lookups)
-        warn_of_reading(context.printer, source, payments, flags["ignore"])
+        warn_of_reading(context.printer, source, payments)
         apply_export_flags(context.printer, file, payments, export_flags)
         days = {payment.value_date for payment in payments if payment.value_date}
         warn_of_value_dates(context.printer, map(date.fromisoformat, days))
@@ -156,6 +156,7 @@ def read_payments(
     lookups: Callable[[], Lookups],
 ) -> tuple[Source, list[Payment]]:
     """Return the reading of the file that applies, and its payments. Raises BatchInvalid."""
+    readings = choose_ignored(context, readings, labels, run, lookups)
     source = choose_reading(context, readings, run, lookups)
     source = attrs.evolve(source, labels=pack_labels(labels))  # Added only now: older releases sent no labels.
     payments = read_with_notes(context.printer, source)
@@ -273,10 +274,10 @@ def admit(context: CommandContext, file: str, source: Source, plan: Plan, option
     return dry.paid_before(plan, dry_result, refunds) if new_batch_id else ""
 
 
-def warn_of_reading(printer: Printer, source: Source, payments: Sequence[Payment], ignored: Collection[str]) -> None:
+def warn_of_reading(printer: Printer, source: Source, payments: Sequence[Payment]) -> None:
     for message in source.ignored_options(PAYMENTS):
         printer.warn(message)
-    if "transaction" not in ignored and (warning := split_warning(payments)):
+    if "transaction" not in source.naming.ignored and (warning := split_warning(payments)):
         printer.warn(warning)
     if warning := capture_warning(payments):
         printer.warn(warning)
@@ -305,6 +306,27 @@ def keep_or_warn(printer: Printer, payments: Sequence[Payment], flags: ExportFla
         force_again(payments)
     elif warning := force_warning(payments):
         printer.warn(warning)
+
+
+def choose_ignored(
+    context: CommandContext,
+    readings: FileVersions,
+    labels: Mapping[str, str],
+    run: str | None,
+    lookups: Callable[[], Lookups],
+) -> FileVersions:
+    """Return `readings`, or the file with only its last --ignore if an earlier release has sent it that way."""
+    older = readings.with_last_ignore
+    if older is None:
+        return readings
+    old, present = (
+        readable_rows(read_batch, attrs.evolve(versions.present, labels=pack_labels(labels)))
+        for versions in (older, readings)
+    )
+    if not was_sent_with_last_ignore(old, present, run, EitherPrefix(lookups(), context.id_prefix)):
+        return readings
+    context.printer.warn(KEPT_LAST_IGNORE)
+    return older
 
 
 def choose_reading(

@@ -14,8 +14,8 @@ from typing import Final, Literal, Unpack
 
 import attrs
 
-from bankctl.batch.layout import BatchInvalid, Naming, words
-from bankctl.batch.source.loading import FileFlags, read_source, refuse_file
+from bankctl.batch.layout import BatchInvalid, words
+from bankctl.batch.source.loading import FileFlags, naming_of, read_source, refuse_file
 from bankctl.batch.source.table import Source
 from bankctl.commands.books.period import period_in_words, period_of_flags
 from bankctl.commands.books.reconcile.column_signs import Evidence
@@ -178,7 +178,7 @@ def fees_of_flags(headings: Sequence[str], reference: str | None, flags: FileFla
         raise usage("--fee-column needs the reference under which the fees are booked", advice)
     if fees.reference and not fees.columns:
         raise usage("--fee-reference needs the column that has the fees", "name it, as in --fee-column Fee")
-    if taken := [name for name in fees.columns if name in (*COLUMNS, *flags["column"], *flags["ignore"])]:
+    if taken := [name for name in fees.columns if name in (*COLUMNS, *flags["column"], *naming_of(flags).ignored)]:
         raise usage(f"--fee-column: the column {taken[0]} has another use", "name a column that has only fees")
     return fees
 
@@ -189,11 +189,11 @@ def open_file(context: CommandContext, file: str, flags: FileFlags, fees: Fees) 
     Say that the file has the columns `net` and `amount`, and the user gives --column net=amount. Two columns would then
     be called `amount`. So the file's own `amount` is renamed to `amount_`, and ignored.
     """
-    stated = Naming(flags["ignore"], flags["column"])
+    stated = naming_of(flags)
     replaced = {name: f"{name}_" for name in stated.renamed.values() if name in COLUMNS}
     columns = {**replaced, **stated.renamed}
     ignored = [*stated.ignored, *replaced.values()]
-    return read_source(context, file, layout_with(fees), {**flags, "column": columns, "ignore": ignored})
+    return read_source(context, file, layout_with(fees), {**flags, "column": columns, "ignore": [ignored]})
 
 
 def read_rows(
@@ -201,7 +201,7 @@ def read_rows(
 ) -> list[FileRow]:
     """Return the rows of the file, and print what the user must know about it. Raises CommandFailed (usage)."""
     layout = layout_with(reader.fees)
-    stated = Naming(flags["ignore"], flags["column"])
+    stated = naming_of(flags)
     try:
         rows = reader.read(source)
     except BatchInvalid as error:

@@ -1,0 +1,149 @@
+"""An error says to add a flag, and the command has that flag already."""
+
+import re
+import shlex
+
+import pytest
+
+from bankd.client import SyncBankClient
+from bankd.errors import Exit
+from tests.bankctl.harness import bankctl
+from tests.bankctl.workbooks import parts_of, zipped
+
+pytestmark = pytest.mark.slow
+
+DETAILED = """\
+tx_id,transaction,from,to,amount,memo,reference,value_date,labels,note
+{},t,acct1,acct2,1.00,,,2026-11-30,,x
+{},t,acct1,acct2,2.00,rent,inv-7,2026-11-30,k=v,x
+{},,acct1,acct2,3.00,fee,inv-8,2026-11-30,k=v,x
+"""
+WITHOUT_IDS = DETAILED.format("", "", "")
+WITH_IDS = DETAILED.format("a", "a", "b")
+KEPT = "an earlier bankctl has sent this file with only the last --ignore"
+
+
+@pytest.fixture
+def bank(server):
+    with SyncBankClient(server.address) as client:
+        yield client
+
+
+@pytest.fixture
+def send(server):
+    def send(content, flags, command="batch - --format csv"):
+        stdin = content.encode() if isinstance(content, str) else content
+        return bankctl(*shlex.split(f"{command} {flags}"), stdin=stdin, environ={"BANKCTL_ENDPOINTS": server.address})
+
+    return send
+
+
+@pytest.mark.parametrize("heading", ["Dept", '"Name, first"', '"amount,"', ""])
+@pytest.mark.parametrize(
+    ("command", "content"),
+    [
+        ("batch - --format csv", "from,to,amount,Remarks,{}\nacct1,acct2,1.00,late,sales\n"),
+        ("account import - --format csv", "account,Remarks,{}\nann,late,sales\n"),
+    ],
+)
+def test_the_advice_on_an_unknown_column_works_beside_another_ignore(send, command, content, heading):
+    refused = send(content.format(heading), "--ignore Remarks", command)
+    advice = re.search(r"or add (--[^;)]*)", refused.err)[1]
+    ran = send(content.format(heading), f"--ignore Remarks {advice}", command)
+    assert (ran.exit, "warning" in ran.err) == (Exit.OK, False)
+
+
+def test_the_advice_on_a_file_that_was_sent_before_works_beside_another_ignore(send, bank):
+    send(WITHOUT_IDS, "--ignore note,memo")
+    assert "add --ignore memo;" in send(WITHOUT_IDS, "--ignore note").err
+    assert "2 already paid" in send(WITHOUT_IDS, "--ignore note --ignore memo").err
+    assert bank.get_balance("acct2").balance == 6_00
+
+
+def test_reconcile_ignores_the_columns_of_every_ignore(send):
+    content = "reference,amount,debit,currency\na,1.00,5.00,XYZ\n"
+    command = "reconcile - --format csv --account acct1 --month 2023-11 --signs same"
+    ran, expected = (send(content, f"--ignore debit{joint}currency", command) for joint in (" --ignore ", ","))
+    assert ran == expected
+    assert "only-in-file" in ran.out
+
+
+@pytest.mark.parametrize(
+    "flags", ["--ignore memo --ignore note", "--ignore '' --ignore note,memo", "--ignore memo,note --ignore ''"]
+)
+def test_a_new_file_gets_the_ids_that_one_ignore_with_all_columns_gives(send, flags):
+    ran = send(WITHOUT_IDS, flags)
+    assert (ran.exit, "warning" in ran.err) == (Exit.OK, False)
+    for again in (flags, "--ignore memo,note"):
+        assert "2 already paid" in send(WITHOUT_IDS, again).err
+
+
+def test_a_column_that_is_ignored_twice_gets_one_warning(send):
+    assert send(WITHOUT_IDS, "--ignore dept --ignore note,dept").err.count("--ignore dept has no effect") == 1
+
+
+@pytest.mark.parametrize("name", ["", "--batch-id nov --id-prefix acme: --label job=7"])
+@pytest.mark.parametrize("content", [WITHOUT_IDS, WITH_IDS], ids=["computed ids", "written ids"])
+@pytest.mark.parametrize(
+    ("first", "last"),
+    [
+        *((column, "note") for column in ("memo", "reference", "transaction", "value_date", "labels")),
+        ("memo", "reference,note"),
+    ],
+)
+def test_a_file_that_was_sent_with_only_the_last_ignore_keeps_its_ids(send, bank, content, first, last, name):
+    """Up to 0.11.0, the repeated flag meant what the first command here means."""
+    content = content.replace("\na,", "\nacme:a,").replace("\nb,", "\nacme:b,")
+    assert send(content, f"--ignore {last} {name}").exit is Exit.OK
+    ran = send(content, f"--ignore {first} --ignore {last} {name}")
+    assert (ran.exit, "2 already paid" in ran.err, KEPT in ran.err) == (Exit.OK, True, True)
+    assert bank.get_balance("acct2").balance == 6_00
+
+
+@pytest.mark.parametrize("content", [WITHOUT_IDS, WITH_IDS], ids=["computed ids", "written ids"])
+@pytest.mark.parametrize("first", ["memo", "value_date", "labels"])
+def test_a_file_that_was_sent_with_every_ignore_is_not_taken_for_an_older_one(send, bank, content, first):
+    flags = f"--ignore {first} --ignore note --label job=7"
+    assert send(content, flags).exit is Exit.OK
+    ran = send(content, flags)
+    assert (ran.exit, "2 already paid" in ran.err, KEPT in ran.err) == (Exit.OK, True, False)
+
+
+def test_each_month_that_was_sent_with_only_the_last_ignore_keeps_its_own_ids(send, bank):
+    months = [WITHOUT_IDS, WITHOUT_IDS.replace("11-30", "12-31")]
+    for content in months:
+        send(content, "--ignore note")
+    for content in months:
+        assert "2 already paid" in send(content, "--ignore value_date --ignore note").err
+    assert bank.get_balance("acct2").balance == 12_00
+
+
+def test_an_earlier_ignore_cannot_drop_the_ids_of_a_new_file(send):
+    flags = "--ignore tx_id --ignore note"
+    assert "tx_id: decides what is paid" in send(WITH_IDS, flags).err
+    send(WITH_IDS, "--ignore note")
+    assert "2 already paid" in send(WITH_IDS, flags).err
+
+
+def test_a_workbook_that_was_sent_with_only_the_last_ignore_keeps_the_zeros_of_its_references(send, bank):
+    styles = (
+        '<styleSheet><numFmts><numFmt numFmtId="164" formatCode="000000"/></numFmts>'
+        '<cellXfs><xf numFmtId="0"/><xf numFmtId="164"/></cellXfs></styleSheet>'
+    )
+    rows = [["from", "to", "amount", "reference", "note"], ["acct1", "acct2", "1.00", '<c s="1"><v>101</v></c>', "x"]]
+    content = zipped({**parts_of(rows), "xl/styles.xml": styles})
+    send(content, "--ignore note", "batch -")
+    assert [payment.reference for payment in bank.iter_payments("acct2")] == ["000101"]
+    assert "1 already paid" in send(content, "--ignore reference --ignore note", "batch -").err
+
+
+@pytest.mark.parametrize(
+    ("flag", "first", "last"),
+    [("--from", "acct2", "acct1"), ("--units", "minor", "major"), ("--format", "jsonl", "csv")],
+)
+def test_a_flag_with_one_value_takes_the_added_one_and_says_so(send, bank, flag, first, last):
+    others = "" if flag == "--from" else "--from acct1"
+    others += "" if flag == "--format" else " --format csv"
+    ran = send("to,amount\nacct2,2\n", f"{others} {flag} {first} {flag} {last}", "batch -")
+    assert f"warning: {flag} is given 2 times, and all but the last are ignored" in ran.err
+    assert bank.get_balance("acct2").balance == 2_00
