@@ -4,9 +4,11 @@ The console's lists and its search share these filters. The result is keyword ar
 `list_payments`.
 """
 
+import re
 from datetime import date, timedelta
 from typing import Final
 
+from bankd.client import Payment, Transaction, Transfer
 from bankd.client.rules.lines import KINDS_BY_STATE, PaymentConditions
 from bankd.web.console.amounts import Amount
 from bankd.web.console.days import check_order, read_day
@@ -30,21 +32,35 @@ def read_filter(visit: Visit) -> PaymentConditions:
     words = visit.text("words")
     if outcome and outcome not in OUTCOMES:
         raise ValueError(f"the outcome must be one of: {', '.join(OUTCOMES)}")
-    if len(words.encode()) > WORDS_BYTES_MAX:
+    whole_words = visit.text("whole")
+    if max(len(words.encode()), len(whole_words.encode())) > WORDS_BYTES_MAX:
         raise ValueError(f"the words may have at most {WORDS_BYTES_MAX} bytes")
     amount = Amount.read(typed_amount, visit.currencies) if typed_amount else None
+
+    def is_wanted(payment: Payment) -> bool:
+        # Unlike the condition `amount`, `is_in` also compares the currency.
+        has_amount = amount is None or amount.is_in(payment)
+        return has_amount and all(has_whole_word(payment, word) for word in whole_words.split())
+
     return PaymentConditions(
         prefix=visit.text("prefix"),
         since=first,
         until=None if last == date.max else last + timedelta(days=1),
         state=outcome,
         amount=amount.minor_units if amount else None,
-        where=amount.is_in if amount else None,  # a test of each payment, which also compares the currency
+        where=is_wanted if amount or whole_words else None,
         leg_amount=visit.whole("leg"),  # in minor units; a single leg must have moved exactly this much
         text=" ".join(word.strip(_PUNCTUATION) or word for word in words.split()),
         reference=visit.text("reference"),
         labels=read_label(visit.text("label")),
     )
+
+
+def has_whole_word(payment: Payment, word: str) -> bool:
+    """Whether a memo or a reference has this word, and not only inside a longer one, as "Annual" has "ann"."""
+    rows: list[Payment | Transaction | Transfer] = [payment, payment.transaction, *payment.legs]
+    texts = " ".join(f"{row.memo} {row.reference}" for row in rows)
+    return re.search(rf"(?<!\w){re.escape(word.casefold())}(?!\w)", texts.casefold()) is not None
 
 
 def read_label(text: str) -> dict[str, str] | None:

@@ -64,7 +64,7 @@ async def search(visit: Visit) -> Values:
 
     The whole text is first tried as an identifier. Then a day such as "yesterday" is split off, and the rest is tried
     as an amount and as words of a memo. Only if nothing is found are combinations tried: a name with words, and words
-    with an amount.
+    with an amount. A word that has found nothing as a day or as the name of an account is then tried as text.
     """
     text = visit.text("q").strip()
     if len(text) > SEARCH_CHARS_MAX:
@@ -79,12 +79,10 @@ async def search(visit: Visit) -> Values:
         await results.read_as_words(rest, day)
         if day is not None:
             await results.read_as_words(text, None)  # In "Black Friday", the day is a word of the memo.
-        if not any(part.found.rows for part in results.parts):
-            await results.read_as_name_and_words(rest, day)
-            if not results.names_customer:  # If Ann is a customer, `ann 21.60` must not match the memo "annual fee".
-                await results.read_as_words_and_amount(rest, day)
-            if day is not None:
-                await results.read_as_words_and_amount(text, None)  # as in "Black Friday 21.60"
+        if not results.has_rows:
+            await results.read_as_combinations(rest, day)
+            if day is not None:  # as in `Black Friday 21.60` and `ann Good Friday 19.00`
+                await results.read_as_combinations(text, None)
     return {
         "text": text,
         "parts": [part for part in results.parts if part.found.rows],
@@ -103,8 +101,12 @@ class _Results:
     visit: Visit
     parts: list[Part] = attrs.field(factory=list)
     unread: list[str] = attrs.field(factory=list)  # hints for the user about text that could not be parsed
-    names_customer: bool = False  # A word of the text has matched the name of an account.
+    _names: set[str] = attrs.field(factory=set)  # the words of the text that have matched the name of an account
     _shown: set[str] = attrs.field(factory=set)  # the ids of the payments in `parts`
+
+    @property
+    def has_rows(self) -> bool:
+        return any(part.found.rows for part in self.parts)
 
     async def read_as_identifier(self, text: str) -> None:
         """Search for the text as a transaction id, an account name or prefix, a reference, and a label."""
@@ -186,27 +188,41 @@ class _Results:
                 return True
         return False
 
-    async def read_as_name_and_words(self, text: str, day: date | None) -> None:
+    async def read_as_combinations(self, text: str, day: date | None) -> None:
+        """Search for a name with words, and for words with an amount."""
+        if not self.has_rows:
+            await self._read_as_name_and_words(text, day)
+        if not (self._names and self.has_rows):  # A name counts as a word only while nothing is found.
+            await self._read_as_words_and_amount(text, day)
+
+    async def _read_as_name_and_words(self, text: str, day: date | None) -> None:
         """Search `ann rent`, `ann today` and `ann rent 21.60` in Ann's accounts."""
         name, _, words = " ".join(text.split()).partition(" ")
         if not name or not (words or day) or self._is_amount(text) or self._is_amount(words):
             return
-        searches = {"with these words" if words else "made": {"words": words}}
+        searches = {f"with the words “{words}”" if words else "made": {"words": words}}
         amount, other_words = self._split_amount(words)
         if amount:  # The number may be an amount, or a word of the memo, as in `ann invoice 1042`. Search for both.
-            searches[f"of {amount} with the other words"] = {"amount": amount, "words": " ".join(other_words)}
+            searches[_describe(amount, other_words)] = {"amount": amount, "words": " ".join(other_words)}
         with suppress(ValueError, InvalidArgument):  # `read_as_words` has already added a hint for this error.
             await self._search_customer(name.removesuffix(":"), searches, day)
 
-    async def read_as_words_and_amount(self, text: str, day: date | None) -> None:
+    async def _read_as_words_and_amount(self, text: str, day: date | None) -> None:
         """Search `water 21.60` and `21.60 water` by the memo and the total."""
         if self._is_amount(text):
             return
         amount, words = self._split_amount(text)
-        if amount:
-            with suppress(ValueError, InvalidArgument):  # `read_as_words` has already added a hint for this error.
-                query = {"amount": amount, "words": " ".join(words)}
-                await self._search_payments(f"of {amount} with the other words", query, day)
+        if not amount:
+            return
+        query = {"amount": amount, "words": " ".join(words)}
+        description = _describe(amount, words)
+        # If Ann is a customer, `ann 21.60` must not match another customer's "annual fee".
+        if names := [word for word in words if word.removesuffix(":") in self._names]:
+            query["whole"] = " ".join(names)
+            and_others = " and the other words" if names != words else ""
+            description = f"of {amount} with the whole word “{query['whole']}”{and_others}"
+        with suppress(ValueError, InvalidArgument):  # `read_as_words` has already added a hint for this error.
+            await self._search_payments(description, query, day)
 
     def _split_amount(self, text: str) -> tuple[str, list[str]]:
         """Return the amount at either end of a text, and the other words. Return ("", []) if either is missing."""
@@ -236,7 +252,8 @@ class _Results:
         """
         named = await self._with_whole_name(name, ROWS)
         owners = _owners(named, name)
-        self.names_customer |= bool(owners)
+        if owners:
+            self._names.add(name)
         for owner, (description, wanted) in product(owners, searches.items()):
             parameter = "prefix" if owner.endswith(":") else "id"  # An owner such as `wallet:ann` is a single account.
             query = {parameter: owner, **wanted}
@@ -313,6 +330,10 @@ class _Results:
         self._shown.update(payment.tx_id for payment in new)
         path = "account" if "id" in query else "payments"
         self.parts.append(Part(heading, path, query, attrs.evolve(found, rows=new)))
+
+
+def _describe(amount: str, words: Sequence[str]) -> str:
+    return f"of {amount} with the other words (“{' '.join(words)}”)"
 
 
 def _owners(named: Found[Account], name: str) -> list[str]:

@@ -4,7 +4,7 @@ import html
 import re
 from collections import Counter
 from contextlib import suppress
-from datetime import date
+from datetime import date, timedelta
 from decimal import Decimal
 from random import Random
 
@@ -12,9 +12,9 @@ import pytest
 
 from bankd import NO_FLOOR, legs, open_bank
 from bankd.errors import TransferRefused
-from bankd.web.console import finding, payment_list, prefix
+from bankd.web.console import finding, notation, payment_list, prefix
 from tests.ages import aged
-from tests.web.console.browsing import console, follow, lines, read, text_of
+from tests.web.console.browsing import console, follow, lines, links, read, text_of
 
 pytestmark = pytest.mark.slow
 
@@ -218,6 +218,73 @@ def test_a_name_with_an_amount_finds_only_the_payments_of_that_customer(web, tex
 @pytest.mark.parametrize("text", ["water 33.10", "33,10 water", "water 33.10 €", "water 33.10 today"])
 def test_words_with_an_amount_find_only_the_payments_that_have_both(web, text):
     assert [tx_id for tx_id, _ in lines(web.get("/search", params={"q": text}))] == ["water-3310"]
+
+
+@pytest.fixture(scope="module")
+def landlord(tmp_path_factory):
+    """The account `income:rent` has one payment of 7.50. The rents go to Kim, and need two pages."""
+    folder = tmp_path_factory.mktemp("landlord")
+    with open_bank(folder, shared=True) as bank:
+        bank.submit([legs.open("tenant:ann", floor=NO_FLOOR), *map(legs.open, ("owner:kim", "income:rent", "shop"))])
+        for number in range(40):
+            bank.transfer("tenant:ann", "owner:kim", 850_00, memo=f"Rent, week {number}", tx_id=f"rent-{number}")
+            bank.transfer("tenant:ann", "owner:kim", 850_00, memo="Current account")
+        bank.transfer("tenant:ann", "owner:kim", 19_00, memo="Good Friday cleaning", tx_id="cleaning")
+        bank.transfer("tenant:ann", "income:rent", 7_50, tx_id="to-the-account")
+        bank.transfer("tenant:ann", "owner:kim", 7_50, memo="Rent of a ladder", tx_id="ladder")
+        bank.transfer("owner:kim", "shop", 7_50, memo="Ann has the ladder today")
+        bank.hold("tenant:ann", "owner:kim", 60_00, reference="garage rent", tx_id="garage")
+        bank.capture("garage", 55_00, tx_id="captured")
+        with console(folder, anonymous="read") as web:
+            yield web
+
+
+@pytest.mark.parametrize(
+    ("text", "found", "said"),
+    [
+        ("rent 55", ["captured"], "“rent” as an account"),
+        ("55.00 RENT today", ["captured"], "“RENT” as an account"),
+        ("rent garage 55", ["captured"], "“rent” as an account"),
+        ("ann Good Friday 19.00", ["cleaning"], "“Good Friday”"),
+        ("ann Friday", ["cleaning"], "“Friday”"),
+        ("Good Friday 19.00", ["cleaning"], "“Good Friday”"),
+    ],
+)
+def test_a_word_that_finds_nothing_as_an_account_or_a_day_is_tried_as_text(landlord, monkeypatch, text, found, said):
+    if "Friday" in text:  # The payment must not be of last Friday.
+        later = notation.today() + timedelta(days=30)
+        monkeypatch.setattr(notation, "today", lambda: later)
+    page = landlord.get("/search", params={"q": text})
+    assert [tx_id for tx_id, _ in lines(page)] == found
+    assert said in text_of(page)
+    assert [tx_id for tx_id, _ in lines(follow(landlord, page, "Filter"))] == found
+
+
+def test_a_word_that_finds_a_payment_as_an_account_is_not_tried_as_text(landlord):
+    page = landlord.get("/search", params={"q": "rent 7.50"})
+    assert [tx_id for tx_id, _ in lines(page)] == ["to-the-account"]
+    assert "as an account" not in text_of(page)
+
+
+def test_a_customer_with_a_day_that_finds_a_payment_is_not_tried_as_text(landlord):
+    page = landlord.get("/search", params={"q": "ann ladder 7.50 today"})
+    assert [tx_id for tx_id, _ in lines(page)] == ["ladder"]
+
+
+def test_a_search_that_finds_nothing_names_both_meanings_of_the_word(landlord):
+    shown = read(landlord, "/search", q="rent 851")
+    assert "payments of this amount for income:rent; " in shown
+    assert "payments of 851 with the whole word “rent”." in shown
+
+
+def test_further_pages_of_a_word_that_was_tried_as_text_continue_the_same_search(landlord):
+    page = landlord.get("/search", params={"q": "rent 850"})
+    found = lines(page)
+    while any(shown == "Show more" for _, shown in links(page)):
+        page = follow(landlord, page, "Show more")
+        assert 'name="whole" value="rent"' in page.text
+        found += lines(page)
+    assert [tx_id for tx_id, _ in found] == [f"rent-{number}" for number in reversed(range(40))]
 
 
 @pytest.mark.parametrize("text", ["bob 21.60", "@opening 21.60", "water 49.90", "49,90 € water bill", "about 50 today"])
