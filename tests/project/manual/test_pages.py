@@ -1,5 +1,6 @@
 """The Python of the README, the tutorial and the guides runs as it stands, and so do their commands."""
 
+import inspect
 import re
 import runpy
 import shlex
@@ -31,6 +32,20 @@ def test_ten_lines_of_the_readme_pay_once_if_they_run_twice(capsys):
     assert len(code.splitlines()) == 10
     for _ in range(2):
         run_checked(code, {}, capsys)
+
+
+@pytest.mark.parametrize("client", [bankd.client.SyncBankClient, bankd.client.BankClient])
+def test_each_call_and_argument_in_the_table_of_the_guide_exists(client):
+    section = GUIDE.partition("## Find the call")[2].partition("\n## ")[0]
+    cells = [line.split("|")[2] for line in section.splitlines() if line.startswith("|")][2:]
+    assert cells
+    for cell in cells:
+        calls = re.findall("`(.*?)`", cell)
+        assert calls, cell
+        for call in calls:
+            name, arguments = re.fullmatch(r"(\w+)\((.*)\)", call).groups()
+            parameters = inspect.signature(getattr(client, name)).parameters
+            assert {argument.partition("=")[0] for argument in arguments.split(", ") if argument} <= {*parameters}, call
 
 
 @pytest.fixture
