@@ -41,6 +41,14 @@ _DECIMALS: Final = re.compile(r"([.,])([0-9]+)\Z")
 _OTHER_MARK: Final = {".": ",", ",": "."}
 
 
+class MarkUnclear(ValueError):
+    """An amount can be read in two ways. `fault` says how to write it, and the message also advises --decimal-mark."""
+
+    def __init__(self, fault: str, advice_on_flag: str) -> None:
+        super().__init__(fault + advice_on_flag)
+        self.fault = fault
+
+
 @attrs.frozen
 class Written:
     """An amount as a cell has it. Its value is `units` * 10 ** -`decimals`."""
@@ -64,8 +72,8 @@ class Written:
         return self.exponents == EXPONENTS
 
     @property
-    def ambiguity(self) -> str:
-        """The error message for an ambiguous number."""
+    def ambiguity(self) -> MarkUnclear:
+        """The error for an ambiguous number."""
         return ambiguous(split_signs(self.text)[0])
 
     def minor_units(self, currency: Currency) -> int:
@@ -74,7 +82,7 @@ class Written:
             if not is_sign_of(sign, currency.code):
                 raise ValueError(f"{self.text} is not in the account's currency, {name_of(currency)}")
         if currency.exponent not in self.exponents:
-            raise ValueError(self.ambiguity)
+            raise self.ambiguity
         units = parse_money(without_zeros(self.number, currency.exponent), currency.exponent, decimal_mark="")
         return -units if self.units < 0 else units
 
@@ -112,8 +120,8 @@ class Amounts:
         if signs and (match := _CENTS_AFTER_SYMBOL.match(text)):  # €.47 may mean 0.47 or 47.
             digits = match[1]
             if not self.stated:
-                advice = "or add --decimal-mark with the mark that the file has before its decimals"
-                raise ValueError(f"{text} has no digit before its point (write 0.{digits} or {digits}), {advice}")
+                advice = ", or add --decimal-mark with the mark that the file has before its decimals"
+                raise MarkUnclear(f"{text} has no digit before its point (write 0.{digits} or {digits})", advice)
             if self.stated == ".":
                 number = number.replace(digits, f"0.{digits}")
         minus = "-" if signed and number.startswith(("-", "−")) else ""
@@ -136,7 +144,7 @@ class Amounts:
             return number, EXPONENTS
         mark = self.stated or self._inferred_mark
         if not mark:
-            raise ValueError(ambiguous(minus + number))
+            raise ambiguous(minus + number)
         # If the decimal mark was only inferred, the currency must confirm the reading. A number that is read as having
         # three decimals needs a currency with three or more. A number that is read as having a thousands separator
         # needs a currency without decimals, unless the file is only compared.
@@ -209,10 +217,10 @@ def without_zeros(number: str, decimals: int) -> str:
     return f"0{shorter}" if kept else re.sub("[.,]", "", whole)
 
 
-def ambiguous(number: str) -> str:
-    """Return the error message for a number such as 1,250, with the ways to resolve it."""
+def ambiguous(number: str) -> MarkUnclear:
+    """Return the error for a number such as 1,250, with the ways to resolve it."""
     mark = number[-GROUP_DIGITS - 1]
-    return (
-        f"{number} is ambiguous: write {number.replace(mark, '')} if {mark!r} sets thousands apart "
-        f"(or add --decimal-mark {shell_word(_OTHER_MARK[mark])}), else add --decimal-mark {shell_word(mark)}"
+    return MarkUnclear(
+        f"{number} is ambiguous: write {number.replace(mark, '')} if {mark!r} sets thousands apart",
+        f" (or add --decimal-mark {shell_word(_OTHER_MARK[mark])}), else add --decimal-mark {shell_word(mark)}",
     )

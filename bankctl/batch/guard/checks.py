@@ -12,7 +12,7 @@ from typing import Final
 
 import attrs
 
-from bankctl.batch.amounts import Amounts
+from bankctl.batch.amounts import Amounts, MarkUnclear
 from bankctl.batch.guard.batch_id import is_recorded, other_list, other_prefix
 from bankctl.batch.guard.lookalikes import Key, Lookalikes, key_of
 from bankctl.batch.guard.moved_ids import refuse_moved_ids
@@ -153,8 +153,7 @@ def unexpected_totals(plan: Plan, expected: Sequence[str]) -> Iterator[str]:
                 raise ValueError(f"{text} does not say which currency it is, as in {example}")
             is_equal = bool(candidates) and written.minor_units(candidates[0]) == totals[candidates[0]]
         except ValueError as error:
-            # Drop the advice about --decimal-mark, which applies only to the file.
-            why = str(error).partition(" (or add --decimal-mark")[0]
+            why = error.fault if isinstance(error, MarkUnclear) else error  # --decimal-mark applies only to the file.
             raise usage(f"--expect-total: {why}", "nothing was sent") from None
         stated.update(candidates)
         if not is_equal:
