@@ -441,9 +441,8 @@ def advise(
 ) -> None:
     """Tell users who expected money to move what to do. No advice may lead to a second payment of a row.
 
-    Under a new batch id, every row without a `tx_id` is paid again. So sending the whole file under a new batch id is
-    advised in only two cases. In the first, all rows were paid before, and the user may mean new, identical payments.
-    In the second, the file was sent without a batch id, and all rows were refused.
+    Under a new batch id, every row without a `tx_id` is paid again. So the advice on refused rows never names the whole
+    file, even if all its rows were refused: some may have been paid in another way since.
     """
     some_have_ids = any(row.tx_id for row in payments)
     some_lack_ids = not all(row.tx_id for row in payments)
@@ -464,9 +463,9 @@ def advise(
         how = f"unless they were paid since, {UNPAID_ALONE}{with_new_ids}, and never the whole file"
         printer.note(f"note: refused rows stay refused ({how})")
     elif all_were_refused:
-        new_name = "send the file under a new --batch-id" if some_lack_ids else ""
-        all_again = " and ".join(filter(None, (new_name, "write new ids" if some_have_ids else "")))
-        how = f"to try again, unless they were paid since, {all_again}"
+        # If all rows are still unpaid, a file of their own would get the same computed ids. So it needs a batch id.
+        these_again = UNPAID_ALONE + with_new_ids if some_lack_ids else "write new ids"
+        how = f"to try again, unless they were paid since, {these_again}"
         printer.note(f"note: no row was paid, and refused rows stay refused ({how})")
     elif sending.refused:
         # An edited file is not safe even with ids, because a spreadsheet may save nov-1 as 1-Nov.

@@ -163,7 +163,7 @@ def test_a_file_of_which_every_row_was_refused_is_paid_under_a_new_name(ask, ser
     assert ask("batch - --format csv", stdin=file).err.splitlines() == [
         "2 rows: 2 already refused: insufficient funds",
         "note: no row was paid, and refused rows stay refused (to try again, unless they were paid since, "
-        "send the file under a new --batch-id)",
+        "send the unpaid rows alone under a new --batch-id)",
     ]
     assert ask(f"batch - --format csv {flag} again", stdin=file).exit is Exit.OK
     assert ask("balance acct2 -o json").json["balance"] == "100"
