@@ -79,6 +79,13 @@ class Refunds:
         """Append a step's refund state to its outcome in the summary, as in "already paid but refunded since"."""
         return f"{outcome} but {state}" if (state := self.state_of(step)) else outcome
 
+    def amount_of(self, row: Payment) -> int | None:
+        """Return how much of a row was paid back, or None if the refunds could not be read."""
+        if row.number in self._rows:
+            _, record = self._rows[row.number]
+            return record.reversed
+        return None if self._has_failed else 0
+
     def row_note(self, row: Payment) -> str:
         """Say how much of a row was paid back, or return "" if it has no refund."""
         if row.number not in self._rows:
@@ -110,7 +117,7 @@ class Refunds:
         return f"{message}; {self.summary()}" if self._rows else message
 
     def warn(self) -> None:
-        """Print the summary. The rows of CSV and JSON do not show refunds."""
+        """Print the summary. In CSV and JSON, only the rows of a dry run show refunds."""
         if self._rows:
             self._printer.warn(self.summary())
 

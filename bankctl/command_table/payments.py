@@ -73,7 +73,7 @@ that was just paid may show as `would be committed`.
 
 In JSON and CSV results, `group` is the row's value in the column transaction, and `cause_row` is the row that got
 the transaction refused. In JSON, `exceeded` names the velocity limit that refused a row, and `repeated` marks a row
-that was decided before."""
+that was decided before. A dry run adds `refunded`, the amount of the row that was paid back."""
 
 TRANSFER: Final = Command(
     ("transfer",),

@@ -53,7 +53,8 @@ from bankd.errors import BankError, Exit, IdConflict
 from bankd.types import LINEARIZABLE, AtLeast, Linearizable, LogIndex, ReadMode, Reason
 
 HEAD: Final = (Column("dry_run", YES_NO), Column("as_of_index", INT), Column("read", TEXT), Column("age_ms", INT))
-ROWS: Final = (*FIRST_COLUMNS, Column("available", MONEY), *LATER_COLUMNS)
+REFUNDED: Final = Column("refunded", MONEY, in_table=False)  # A table shows refunds in the status.
+ROWS: Final = (*FIRST_COLUMNS, Column("available", MONEY), *LATER_COLUMNS, REFUNDED)
 # To tell whether a file was sent before, `decide_here` looks up a random `sample` of its ids. A file is sent in chunks
 # of CHUNK_ROWS rows, and the sample has this many ids of each chunk on average. So it misses a recorded chunk with a
 # probability of e**-20, or 1 in 500 million. A miss only makes the dry run wrong: sending the file pays no row twice.
@@ -100,10 +101,11 @@ def print_dry_run(
             unsent = {} if result.repeated else {"index": None, "time": None, "is_predicted": result.reason is not None}
             shown = rows_of(step, result, {}, refunds, is_repeated=result.repeated)
             if result.ok and not result.repeated:  # most rows, and they have no cause to name
-                yield from [{**row, **unsent, "words": kind_of(result)} for row in shown]
+                yield from [{**row, **unsent, "words": kind_of(result), "refunded": 0} for row in shown]
                 continue
-            for row, transfer in zip(shown, transfers_of(step, result), strict=True):
-                yield {**row, **unsent, "words": words_of(result, transfer, row)}
+            for row, transfer, payment in zip(shown, transfers_of(step, result), step.payments, strict=True):
+                words = words_of(result, transfer, row)
+                yield {**row, **unsent, "words": words, "refunded": refunds.amount_of(payment)}
 
     context.printer.listing(Listing("rows", ROWS, rows(), line_of, head_of(as_of), is_wide=plan.is_wide))
     context.printer.flush()

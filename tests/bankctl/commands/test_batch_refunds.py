@@ -69,7 +69,12 @@ def test_values_for_programs_stay_and_a_warning_names_the_refunds(bank, send, fl
     before = send(WITH_IDS, flags)
     refund(bank)
     after = send(WITH_IDS, flags)
-    assert (after.exit, after.out, SUMMARY in after.err, "refund" in before.err) == (Exit.OK, before.out, True, False)
+    expected = before.out
+    if "--dry-run" in flags:  # Only the last column changes, in the first two rows.
+        zero, amounts = (",0.00\n", (",10.00\n", ",5.00\n")) if "csv" in flags else ('"0"}', ('"1000"}', '"500"}'))
+        for amount in amounts:
+            expected = expected.replace(zero, amount, 1)
+    assert (after.exit, after.out, SUMMARY in after.err, "refund" in before.err) == (Exit.OK, expected, True, False)
 
 
 @pytest.mark.parametrize(
@@ -250,3 +255,24 @@ def test_typo_gets_the_cautious_advice_even_if_all_duplicates_are_refunded(bank,
     bank.transfer("club", "cem", 39_00)
     ran = send(PLAIN.replace("ben", "bne"), "--batch-id b")
     assert (ran.exit, "send only the unpaid rows" in ran.err.splitlines()[-1]) == (Exit.USAGE, True)
+
+
+@pytest.mark.parametrize("content", [PLAIN, WITH_IDS, TOGETHER], ids=["plain", "ids", "transaction"])
+def test_dry_run_has_the_refunded_amount_in_its_last_column(bank, send, content):
+    def last_column():
+        return [line.rpartition(",")[2] for line in send(content, "--dry-run -o csv").lines]
+
+    assert last_column() == ["refunded", "0.00", "0.00", "0.00"]
+    send(content)
+    refund(bank)
+    assert last_column() == ["refunded", "10.00", "5.00", "0.00"]
+    assert [row["refunded"] for row in send(content, "--dry-run -o json").json["rows"]] == ["1000", "500", "0"]
+
+
+def test_dry_run_leaves_the_refunded_amount_empty_if_it_cannot_be_read(bank, send, monkeypatch):
+    def fail(*_):
+        raise Unavailable(NOT_SENT)
+
+    send(WITH_IDS)
+    monkeypatch.setattr(reads, "read_refunded", fail)
+    assert [line.rpartition(",")[2] for line in send(WITH_IDS, "--dry-run -o csv").lines] == ["refunded", "", "", ""]
