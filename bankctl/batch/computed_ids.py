@@ -28,9 +28,10 @@ the ids to use, or refuses the file.
   needs new ids. Only in this case does the hash cover the value dates, too.
 """
 
+import re
 from collections.abc import Collection, Iterable, Sequence
 from hashlib import sha256
-from typing import Final
+from typing import Final, NamedTuple
 
 from bankctl.batch.ledger import Records
 from bankctl.batch.payment import Payment
@@ -43,6 +44,15 @@ HASH_DIGITS: Final = 32  # 128 bits, so that collisions are negligible
 NAMES_BYTES_MAX: Final = ID_BYTES_MAX - HASH_DIGITS - len(f"batch---99999999#{LEGS_MAX}")
 TEXTS: Final = ("memo", "reference", "reverses")
 HASHED: Final = (*TEXTS, "transaction")
+# Matches PREFIXbatch-RUN-HASH-NUMBER, in which PREFIX and RUN are optional.
+_COMPUTED_ID: Final = re.compile(rf"(?P<stem>.*?batch-(?:(?P<run>[\w.-]+)-)?[0-9a-f]{{{HASH_DIGITS}}})-[0-9]+")
+
+
+class SentFile(NamedTuple):
+    """The file that a computed id belongs to."""
+
+    stem: str  # how all its ids begin
+    run: str  # its --batch-id or --run, or ""
 
 
 class Ids:
@@ -139,6 +149,12 @@ class Ids:
     def was_started(self, ledger: Records) -> bool:
         """Return whether a file was sent under these ids, in whole or in part."""
         return bool(ledger.transfers(self.first_row_ids()))
+
+
+def file_of(tx_id: str) -> SentFile | None:
+    """Return the file for which this id of a transfer or transaction was computed, or None for any other id."""
+    match = _COMPUTED_ID.fullmatch(tx_id)
+    return SentFile(match["stem"], match["run"] or "") if match else None
 
 
 def line_of(row: Payment, without: Collection[str], *, dated: bool) -> str:

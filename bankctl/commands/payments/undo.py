@@ -1,11 +1,12 @@
 """`reverse` without an id: refund all payments that match a reference, labels or a caller, after confirmation."""
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import date, datetime, tzinfo
 from functools import partial
 from typing import Final
 
+from bankctl.batch.computed_ids import SentFile, file_of
 from bankctl.errors import Reached, usage
 from bankctl.ledger.causes import cause
 from bankctl.parsing.periods import period
@@ -33,7 +34,7 @@ from bankd.errors import Exit, InvalidArgument, NotAllowed
 from bankd.types import PAYMENT_KINDS, LegKind
 
 RUN_AGAIN: Final = "run the same command again for the rest"
-NAMED_MAX: Final = 10  # ids or callers in a warning
+NAMED_MAX: Final = 10  # ids, callers or batches in a warning
 # The kinds of legs that need no warning, because a reversal undoes them or because they have changed nothing.
 _UNDONE_OR_HARMLESS: Final = frozenset({*PAYMENT_KINDS, LegKind.HOLD, LegKind.EMPTY, LegKind.CHECK})
 
@@ -126,7 +127,8 @@ def reverse_selected(
             f"{_ids(captured_since)} ({RUN_AGAIN})"
         )
     if any(not isinstance(reversal.error, NotAllowed) for reversal in done.refused):
-        printer.note("each run tries the refused ones again" + ("" if force else "; --force skips floors and freezes"))
+        advice = "to retry the refused ones, run the undo again"
+        printer.note(advice + ("" if force else "; --force skips floors and freezes"))
     if done.refused or captured_since:
         return Exit.REFUSED
     return Exit.OK if done.reversals else Exit.NOT_FOUND
@@ -168,7 +170,35 @@ def _warning_of_callers(plan: UndoPlan) -> str | None:
     return f"{len(counts):,} callers made the selected payments: {listed} ({hint})"
 
 
+def _warning_of_batches(plan: UndoPlan) -> str | None:
+    """Return a warning if the computed ids show that the selected payments come from several batches.
+
+    A corrected row that has kept the label of its file would be reversed with that file, and its payee would end with
+    nothing. Payments that are already reversed count, too: the wrong row usually is, and so is the whole file on a
+    second run. A row with an id of its own does not show its batch.
+    """
+    times_by_file = defaultdict[SentFile | None, list[int]](list)
+    for reversal in reversed(plan.reversals):  # the oldest first
+        times_by_file[file_of(reversal.payment.transaction.tx_id)].append(reversal.payment.time_ns)
+    files = [file for file in times_by_file if file is not None]
+    if len(files) < 2:
+        return None
+    runs = Counter(file.run for file in files)
+    shares = []
+    for file in files[:NAMED_MAX]:
+        # Two files share a name if both were sent with the same --run, or with different id prefixes.
+        name = file.run if file.run and runs[file.run] == 1 else file.stem
+        times = times_by_file[file]
+        shares.append(f"{len(times):,} in {name} from {to_the_millisecond(times[0])}")
+    shares += ["..."] if len(files) > NAMED_MAX else []
+    shares += [f"{len(times_by_file[None]):,} with other ids"] if None in times_by_file else []
+    hint = "a later batch may be a correction; to undo only one batch, select its time with --since and --until"
+    return f"the selected payments come from {len(files):,} batches: {', '.join(shares)} ({hint})"
+
+
 def _warnings(plan: UndoPlan, *, holds: bool, keep_dates: bool) -> Iterator[str]:
+    if warning := _warning_of_batches(plan):
+        yield warning
     if refunded := {leg.reverses for refund in plan.refunds for leg in refund.legs if leg.reverses}:
         yield f"refunds of {_payments(len(refunded))} match, too, but a refund cannot be reversed"
     kinds = {leg.kind for payment in plan.payments for leg in payment.transaction.legs}

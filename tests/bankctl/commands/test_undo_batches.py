@@ -1,0 +1,74 @@
+"""`reverse --label` warns if its selection spans several batches, because a later one may be a correction."""
+
+import re
+import shlex
+
+import pytest
+
+from bankd.errors import Exit
+from tests.bankctl.commands.sent_files import bank as bank
+from tests.bankctl.commands.sent_files import received
+from tests.bankctl.commands.sent_files import send as send
+from tests.bankctl.commands.sent_files import unnamed_bank as unnamed_bank
+from tests.bankctl.harness import Keyboard, bankctl
+
+PAYROLL = "from,to,amount\nclub,ann,2000.00\nclub,ben,1900.00\nclub,cem,1500.00\n"
+CORRECTED = "from,to,amount\nclub,ben,1090.00\n"
+LABEL = "--label batch=pay"
+HASH = "[0-9a-f]{32}"
+
+
+@pytest.fixture
+def undo(server):
+    def undo(flags, **process):
+        return bankctl(
+            *shlex.split(f"reverse {LABEL} {flags}"), environ={"BANKCTL_ENDPOINTS": server.address}, **process
+        )
+
+    return undo
+
+
+@pytest.fixture
+def corrected(server, bank, send):
+    """Ben's row was refunded, and a minute later paid again under a new batch id, but with the old label."""
+    send(PAYROLL, f"--batch-id pay-11 {LABEL}")
+    [wrong] = bank.iter_payments("ben")
+    bank.reverse(wrong.tx_id)
+    server.bank.clock_ns += 60 * 10**9
+    send(CORRECTED, f"--batch-id pay-11-ben {LABEL}")
+
+
+@pytest.mark.usefixtures("corrected")
+def test_the_warning_counts_each_batch_before_money_moves_and_its_advice_keeps_the_correction(bank, undo):
+    warning = r"warning: the selected payments come from 2 batches: 3 in pay-11 from \S+, 1 in pay-11-ben from (\S+) "
+    [time] = re.findall(warning, undo("--dry-run").err)
+    asked = " ".join(undo("", stdin=Keyboard(b"no\n"), terminal=True).err.split())
+    assert asked.index("2 batches") < asked.index("Type yes")
+    assert received(bank) == {"ann": 2000_00, "ben": 1090_00, "cem": 1500_00}
+    ran = undo(f"--until {time} --yes")
+    assert (ran.exit, "batches" in ran.err, received(bank)) == (Exit.OK, False, {"ben": 1090_00})
+    assert re.search(warning, undo("--dry-run -q").err)  # Only the correction is left to reverse now.
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "shares"),
+    [
+        ("", "", rf"3 in batch-{HASH} from \S+, 1 in batch-{HASH} from"),
+        ("--run nov", "--run nov", rf"3 in batch-nov-{HASH} from \S+, 1 in batch-nov-{HASH} from"),
+        ("--batch-id a --id-prefix x:", "--batch-id batch-2.b --id-prefix x:", r"3 in a from \S+, 1 in batch-2.b from"),
+    ],
+)
+def test_each_file_has_a_name_of_its_own(bank, send, undo, first, second, shares):
+    send(PAYROLL, f"{first} {LABEL}")
+    send(CORRECTED, f"{second} {LABEL}")
+    bank.transfer("club", "ann", 1, labels={"batch": "pay"})
+    assert re.search(rf"2 batches: {shares} \S+, 1 with other ids \(", undo("--dry-run").err)
+
+
+def test_one_file_with_transactions_and_ids_of_its_own_gets_no_warning(bank, send, undo):
+    file = (
+        "transaction,tx_id,from,to,amount\n1,,club,ann,1.00\n1,,club,ben,2.00\n,,club,cem,3.00\n,own-1,club,cem,4.00\n"
+    )
+    assert send(file, f"--batch-id a {LABEL}").exit is Exit.OK
+    ran = undo("--yes --keep-dates")
+    assert (ran.exit, ran.err, received(bank)) == (Exit.OK, "", {})
