@@ -16,6 +16,7 @@ import attrs
 
 from bankd import errors
 from bankd.base.extras import install_command
+from bankd.base.text.refusal_text import text_of
 from bankd.base.text.shell import shell_command
 from bankd.base.text.units import format_money
 from bankd.errors import BankError, Code, Exit, FileUnusable, NodeError, Refusal
@@ -48,6 +49,19 @@ class Failure:
 
 
 @attrs.frozen
+class Hint:
+    """The standard advice for a kind of error. `changed_nothing` says that the failed call has had no effect."""
+
+    advice: str = ""
+    changed_nothing: bool = False
+
+    def text(self, *, has_written: bool = False) -> str:
+        """Return the hint. If the command `has_written` before the failed call, it may have changed something."""
+        reassurance = NOTHING_CHANGED if self.changed_nothing and not has_written else ""
+        return "; ".join(filter(None, (reassurance, self.advice)))
+
+
+@attrs.frozen
 class Reached:
     """How far the writes of a command have come. The error of an interrupted command includes this."""
 
@@ -57,9 +71,8 @@ class Reached:
     in_doubt: Mapping[str, str] = attrs.field(factory=dict)
 
     def added_to(self, failure: Failure) -> Failure:
-        """Return the failure with this progress added. The words "nothing was changed" are removed from its hint."""
-        advice = failure.hint.removeprefix(NOTHING_CHANGED).removeprefix("; ")
-        hint = "; ".join(filter(None, (advice, self.resume_hint)))
+        """Return the failure with this progress added."""
+        hint = "; ".join(filter(None, (failure.hint, self.resume_hint)))
         metadata = {**self.in_doubt, **failure.metadata}
         return attrs.evolve(failure, message=f"{failure.message}; {self.done}", hint=hint, metadata=metadata)
 
@@ -127,58 +140,77 @@ def exit_code(error: BankError) -> Exit:
 # The reasons with which a bank that has `backup_wait` refuses a call.
 BACKUP_REASONS: Final = ("NO_BACKUP", "BACKUP_BEHIND", "BANK_REPLACED", "ARCHIVE_FORKED")
 # What to do next, by reason.
-HINTS_BY_REASON: Final[Mapping[str, str]] = {
-    "CHANGE_IN_PROGRESS": "wait for it; if it does not end, bankctl cluster status shows which node is missing",
-    "CLUSTER_VERSION_TOO_LOW": "leave it out, or have an operator upgrade the cluster",
-    "DISK_FULL": "nothing was changed; free disk space on that node, or make another node the leader: bankctl cluster transfer-leader",  # noqa: E501
-    "FOLDER_IS_SHARED": "nothing was changed",
-    "FOLDER_WAITS_FOR_BACKUP": "nothing was changed",
-    "FORMER_MEMBER": "stop the node, empty its data directory, and start it again",
-    "HISTORY_DAMAGED": "nothing was changed; try again, or see bankctl cluster health: it names the file, to copy from a backup if no node has it",  # noqa: E501
-    "LEADERSHIP_NOT_MOVED": "nothing was changed; bankctl cluster status shows which nodes can lead",
-    "MEMBER_NOT_CONNECTED": "nothing was changed; start it, or remove it: bankctl cluster remove-node",
-    "NODE_NOT_SEEN": "start it with cluster.join = any node of the cluster; bankctl cluster members lists the known nodes",  # noqa: E501
-    "NO_ENDPOINT": "nothing was changed; check --endpoints, start a node with bankd serve, or name an embedded bank with --data FOLDER",  # noqa: E501
-    "NO_HOST": "nothing was changed",
-    "NO_LEADER": "nothing was changed; bankctl cluster status shows which nodes are missing",
-    "NO_VOTER_LEFT": "add another node first",
-    "ONLY_LEARNS": 'set node.role = "voter" there, and start it again',
-    "OPPOSITE_WANTED": "another operator requested the opposite: agree on one change; bankctl cluster status shows the members",  # noqa: E501
-    "OUT_OF_MEMORY": "nothing was changed; bankctl cluster health shows what each node has left",
-    "PERMISSION_DENIED": "nothing was changed; bankd token list shows what each caller may do",
-    "POSITION_UNKNOWN": "check --endpoints, and start after a position that belongs to this bank",
-    "PROGRAM_TOO_OLD": "nothing was changed; start it with a newer bankd",
-    "QUORUM_WOULD_BE_LOST": "start the missing nodes, or remove them first",
-    "TLS_FAILED": "nothing was changed; check --endpoints, --ca and --cluster",
-    "TLS_REQUIRED": "nothing was changed; give the cluster's CA certificate with --ca, or use a context",
-    "UNAUTHENTICATED": "nothing was changed; give --token-file, BANKCTL_TOKEN, or --certificate and --key",
-    "UPGRADE_IN_PROGRESS": "run the same command again to wait for it",
-    "VOTES_ALREADY": "remove it first",
+HINTS_BY_REASON: Final[Mapping[str, Hint]] = {
+    "CHANGE_IN_PROGRESS": Hint("wait for it; if it does not end, bankctl cluster status shows which node is missing"),
+    "CLUSTER_VERSION_TOO_LOW": Hint("leave it out, or have an operator upgrade the cluster"),
+    "DISK_FULL": Hint(
+        "free disk space on that node, or make another node the leader: bankctl cluster transfer-leader",
+        changed_nothing=True,
+    ),
+    "FOLDER_IS_SHARED": Hint(changed_nothing=True),
+    "FOLDER_WAITS_FOR_BACKUP": Hint(changed_nothing=True),
+    "FORMER_MEMBER": Hint("stop the node, empty its data directory, and start it again"),
+    "HISTORY_DAMAGED": Hint(
+        "try again, or see bankctl cluster health: it names the file, to copy from a backup if no node has it",
+        changed_nothing=True,
+    ),
+    "LEADERSHIP_NOT_MOVED": Hint("bankctl cluster status shows which nodes can lead", changed_nothing=True),
+    "MEMBER_NOT_CONNECTED": Hint("start it, or remove it: bankctl cluster remove-node", changed_nothing=True),
+    "NODE_NOT_SEEN": Hint(
+        "start it with cluster.join = any node of the cluster; bankctl cluster members lists the known nodes"
+    ),
+    "NO_ENDPOINT": Hint(
+        "check --endpoints, start a node with bankd serve, or name an embedded bank with --data FOLDER",
+        changed_nothing=True,
+    ),
+    "NO_HOST": Hint(changed_nothing=True),
+    "NO_LEADER": Hint("bankctl cluster status shows which nodes are missing", changed_nothing=True),
+    "NO_VOTER_LEFT": Hint("add another node first"),
+    "ONLY_LEARNS": Hint('set node.role = "voter" there, and start it again'),
+    "OPPOSITE_WANTED": Hint(
+        "another operator requested the opposite: agree on one change; bankctl cluster status shows the members"
+    ),
+    "OUT_OF_MEMORY": Hint("bankctl cluster health shows what each node has left", changed_nothing=True),
+    "PERMISSION_DENIED": Hint("bankd token list shows what each caller may do", changed_nothing=True),
+    "POSITION_UNKNOWN": Hint("check --endpoints, and start after a position that belongs to this bank"),
+    "PROGRAM_TOO_OLD": Hint("start it with a newer bankd", changed_nothing=True),
+    "QUORUM_WOULD_BE_LOST": Hint("start the missing nodes, or remove them first"),
+    "TLS_FAILED": Hint("check --endpoints, --ca and --cluster", changed_nothing=True),
+    "TLS_REQUIRED": Hint("give the cluster's CA certificate with --ca, or use a context", changed_nothing=True),
+    "UNAUTHENTICATED": Hint("give --token-file, BANKCTL_TOKEN, or --certificate and --key", changed_nothing=True),
+    "UPGRADE_IN_PROGRESS": Hint("run the same command again to wait for it"),
+    "VOTES_ALREADY": Hint("remove it first"),
 }
 # The fallback hints by exit code, for reasons that HINTS_BY_REASON lacks.
-HINTS: Final[Mapping[Exit, str]] = {
-    Exit.UNAVAILABLE: "nothing was changed; check --endpoints and --cluster, then try again",
-    Exit.NOT_ALLOWED: "check your credentials",
-    Exit.ID_CONFLICT: "the first outcome stands; use a new id",
-    Exit.INTERNAL: "this is a bug in the server; please report it",
+HINTS: Final[Mapping[Exit, Hint]] = {
+    Exit.UNAVAILABLE: Hint("check --endpoints and --cluster, then try again", changed_nothing=True),
+    Exit.NOT_ALLOWED: Hint("check your credentials"),
+    Exit.ID_CONFLICT: Hint("the first outcome stands; use a new id"),
+    Exit.INTERNAL: Hint("this is a bug in the server; please report it"),
 }
 
 
 def refusal(reason: str, message: str, hint: str = "") -> CommandFailed:
     """Return the error for a command that the cluster's state forbids. `hint` defaults to HINTS_BY_REASON."""
-    hint = hint or HINTS_BY_REASON[reason]
+    hint = hint or HINTS_BY_REASON[reason].text()
     return CommandFailed(Failure(Exit.UNAVAILABLE, Code.FAILED_PRECONDITION, reason, message, hint))
 
 
-def failure_of(error: BankError, exponent: int | None = None, noun: str = "transfer") -> Failure:
-    """Convert a client error to a Failure. `exponent` gives the decimals of its amounts. `noun` names what was sent."""
+def failure_of(
+    error: BankError, exponent: int | None = None, noun: str = "transfer", *, has_written: bool = False
+) -> Failure:
+    """Convert a client error to a Failure.
+
+    `exponent` gives the decimals of its amounts, and `noun` names what was sent. `has_written` says that earlier calls
+    of the command may have changed something.
+    """
     exit_ = exit_code(error)
     return Failure(
         exit=exit_,
         code=error.code,
         reason=error.reason,
         message=message_of(error, exponent),
-        hint=hint_of(error, exit_, noun),
+        hint=hint_of(error, exit_, noun, has_written=has_written),
         retryable=error.retryable,
         metadata=error.metadata,
     )
@@ -190,8 +222,12 @@ def failure_of_file(error: NodeError) -> Failure:
     return Failure(error.exit_code, code, error.reason, str(error))
 
 
-def message_of(error: BankError, exponent: int | None = None) -> str:
-    """Return the message of a client error, with its amounts as decimals. `exponent` is None if it is not known."""
+def message_of(error: BankError, exponent: int | None = None, funds_are: str = "") -> str:
+    """Return the message of a client error, with its amounts as decimals.
+
+    `exponent` is None if it is not known. `funds_are` follows the funds of a source, as in "ann has 5.00 available".
+    """
+    moment = text_of(error).moment
     metadata = error.metadata
     if isinstance(error, errors.UnknownCurrency) and "currency" in metadata:
         return f"the bank had no currency {metadata['currency']}"
@@ -205,19 +241,20 @@ def message_of(error: BankError, exponent: int | None = None) -> str:
     # A tenant (a caller that may read only its own accounts) is not told the funds of other accounts.
     available = money(int(metadata["available"])) if "available" in metadata else "too little"
     if isinstance(error, errors.InsufficientFunds) and {"from", "needed"} <= metadata.keys():
-        return f"{metadata['from']} has {available}, {money(error.needed)} needed"
+        return f"{moment}{metadata['from']} has {available}{funds_are}, {money(error.needed)} needed"
     if isinstance(error, errors.CeilingExceeded) and {"to", "needed", "reverses"} <= metadata.keys():
-        return f"{metadata['to']} has room for {available} below its ceiling, {money(int(metadata['needed']))} needed"
+        needed = money(int(metadata["needed"]))
+        return f"{moment}{metadata['to']} has room for {available} below its ceiling, {needed} needed"
     # Only the ledger's refusals have "client_tx_id". "limit" means that the transfer has REVERSALS_MAX reversals.
     if isinstance(error, errors.InvalidReversal) and "client_tx_id" in metadata and "limit" not in metadata:
         if not error.left:
-            return f"nothing of transfer {metadata['reverses']} could be reversed"
+            return f"{moment}nothing of transfer {metadata['reverses']} could be reversed"
         left, needed = money(error.left), money(int(metadata["needed"]))
-        return f"{left} of transfer {metadata['reverses']} is left to reverse, {needed} needed"
+        return f"{moment}{left} of transfer {metadata['reverses']} is left to reverse, {needed} needed"
     return str(error)
 
 
-def hint_of(error: BankError, code: Exit, noun: str) -> str:
+def hint_of(error: BankError, code: Exit, noun: str, *, has_written: bool) -> str:
     """Return what the user should do next, or "". `noun` names what was sent, such as "transfer"."""
     tx_id = error.metadata.get("client_tx_id", "")
     if "id_prefix" in error.metadata:  # The caller may use only ids with this prefix.
@@ -226,10 +263,11 @@ def hint_of(error: BankError, code: Exit, noun: str) -> str:
         return "add an account, or a prefix if --help shows one; bankctl account list shows yours"
     if tx_id and isinstance(error, errors.InvalidReversal) and not error.left:
         causes = f"it was refused, is returned already, has {REVERSALS_MAX} reversals, or is a reversal itself"
-        advice = "pay the rest back with bankctl transfer" if "limit" in error.metadata else causes
+        advice = "pay the rest back with bankctl transfer, and a new id" if "limit" in error.metadata else causes
         return f"{advice}; see: {shell_command('bankctl status', error.metadata['reverses'])}"
     if isinstance(error, errors.UnknownCurrency):
-        return "see bankctl currency list, and bankctl currency add"
+        see = "see bankctl currency list, and bankctl currency add"
+        return f"{see}; the id {tx_id} is recorded as refused, so use a new id to try again" if tx_id else see
     if tx_id and isinstance(error, errors.HoldNotOpen):  # a new id would not help
         show = shell_command("bankctl hold show", error.metadata["hold"])
         return f"{noun} {tx_id} is recorded as refused; see: {show}"
@@ -251,7 +289,7 @@ def hint_of(error: BankError, code: Exit, noun: str) -> str:
         return f"see: {shell_command('bankctl account show', error.metadata['account'])}"
     if error.reason in ("CLUSTER_VERSION_TOO_LOW", *BACKUP_REASONS):  # the node's message says what to do
         return ""
-    return HINTS_BY_REASON.get(error.reason) or HINTS.get(code, "")
+    return (HINTS_BY_REASON.get(error.reason) or HINTS.get(code, Hint())).text(has_written=has_written)
 
 
 def how_to_extend(account: str) -> str:
@@ -274,7 +312,7 @@ def failure_of_exception(error: BaseException, reached: Reached | None) -> Failu
         case CommandFailed():  # Its message is complete, so no progress is added.
             return error.failure
         case BankError():
-            failure = failure_of(error)
+            failure = failure_of(error, has_written=reached is not None)
         case NodeError():  # its message is complete, too
             return failure_of_file(error)
         case OSError(filename=None):  # An error without a file name comes from writing to stdout.

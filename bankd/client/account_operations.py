@@ -20,6 +20,7 @@ from bankd.client.operations import Client, countdown, id_or_new, mode_of, run
 from bankd.client.result_parts import NO_FIELDS
 from bankd.client.results import Account, AccountsPage, Balance
 from bankd.client.rules.rows import RunningSums
+from bankd.client.sending.explanations import add_note
 from bankd.client.sending.writes import send_many, send_opening
 from bankd.client.toolkit.answers import NOT_SENT, warn_of_wildcard
 from bankd.client.toolkit.argument_types import IntLike, TextLike, TimeLike
@@ -209,12 +210,12 @@ class AccountOperations(Client, Protocol):
             if recorded is not None:
                 closing_legs = _closing_legs(account, sweeps, recorded.legs[-1].settings.get("spend_until"))
                 done = await TransactionOperations.try_submit(self, closing_legs, tx_id=done.tx_id, timeout_s=left_s())
-        if (error := done.error) is None:
-            return done
-        if isinstance(error, AccountNotEmpty):
+        if isinstance(done.error, AccountNotEmpty):
             with SuppressOwn(BankError):  # the refusal is raised even if this read fails
-                error = _with_holds(error, await run(self, calls.get_balance(account, LINEARIZABLE), left_s()))
-        raise error
+                _add_holds(done, await run(self, calls.get_balance(account, LINEARIZABLE), left_s()))
+        if done.error is not None:
+            raise done.error
+        return done
 
     async def get_account(
         self: Client,
@@ -532,16 +533,12 @@ def _closing_legs(account: TextLike, sweeps: list[Leg], end: TimeLike | None) ->
     return [legs.update(account, spend_until=NEVER), *sweeps, close]
 
 
-def _with_holds(error: AccountNotEmpty, balance: Balance) -> AccountNotEmpty:
+def _add_holds(done: Transaction, balance: Balance) -> None:
     """Add the account's open holds to the error. The ledger records only that the account was not empty."""
-    if not (balance.held or balance.incoming):
-        return error
-    message = (
-        f"{error}: open holds reserve {balance.held} from it and {balance.incoming} for it "
-        "(minor units; capture or release them first)"
-    )
-    metadata = {**error.metadata, "held": str(balance.held), "incoming": str(balance.incoming)}
-    return AccountNotEmpty(attrs.evolve(error.refusal, message=message, metadata=metadata))
+    if balance.held or balance.incoming:
+        note = f"open holds reserve {balance.held} from it and {balance.incoming} for it, in minor units"
+        facts = {"held": str(balance.held), "incoming": str(balance.incoming)}
+        add_note(done, note, facts, advice="capture or release them first")
 
 
 def _opened(done: Transaction, spend_until_ns: int | None) -> Account:

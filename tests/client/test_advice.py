@@ -50,8 +50,8 @@ def test_advice_for_an_exchange_does_not_mix_its_currencies(shop):
 @pytest.mark.parametrize(
     ("accounts", "currency", "advice"),
     [
-        (("yen", "desk"), "", 'pass currency="JPY"'),
-        (("ann", "shop"), "JPY", "leave out currency="),
+        (("yen", "desk"), "", 'set currency to "JPY"'),
+        (("ann", "shop"), "JPY", "leave out currency"),
         (("ann", "yen"), "", "ann has the default currency and yen has JPY"),
     ],
 )
@@ -59,7 +59,7 @@ def test_currency_mismatch_says_what_to_pass(shop, accounts, currency, advice):
     with pytest.raises(errors.CurrencyMismatch, match=f"{advice}.* new id; only this refused payment"):
         shop.transfer(*accounts, 1, currency=currency)
     [refused] = shop.transfer_many([TransferRequest(*accounts, 1, currency=currency)])
-    assert "as currency=, and use a new id; only this refused payment" in str(refused.error)
+    assert "code of both accounts, and use a new id; only this refused payment" in str(refused.error)
 
 
 def test_error_for_a_decimal_names_the_conversion(shop):

@@ -88,7 +88,11 @@ def test_expiry_counts_from_the_extension_and_never_comes_earlier(client, server
         ([beyond("never", 1)], errors.VelocityExceeded, "1 of its limit of 1 incoming payments"),
         ([legs.update("card", ceiling=455), beyond("h", 456)], errors.CeilingExceeded, "room for 5 .* 6 needed"),
         ([legs.extend("never", 1, **H)], errors.HoldNotOpen, "hold never was not open"),
-        ([legs.extend("h", 1, **H)] * 101, errors.TooManyHoldExtensions, "leg 101 of 101: hold h had 100 extensions"),
+        (
+            [legs.extend("h", 1, **H)] * 101,
+            errors.TooManyHoldExtensions,
+            "leg 101 of 101: after the earlier legs, hold h had 100 extensions",
+        ),
         ([legs.extend("h", 1, source="ann", target="nobody")], errors.InvalidAccount, "nobody"),
         ([legs.extend("h", **H)], errors.InvalidArgument, "an amount, an expiry, or both"),
         ([legs.extend("h", -1, expires_in=NEVER, **H)], errors.InvalidArgument, "amount"),

@@ -201,7 +201,11 @@ async def test_concurrent_card_payments_travel_together(client, server):
         ([legs.capture("other", **H)], errors.HoldNotOpen, "hold other was not open"),
         ([legs.capture("h", 301, **H)], errors.HoldExceeded, "hold h had 300 left, 301 needed"),
         ([legs.release("h", 301, **H)], errors.HoldExceeded, "hold h had 300 left, 301 needed"),
-        ([legs.release("h", 1, **H)] * 101, errors.TooManyHoldParts, "leg 101 of 101: hold h had 100 partial"),
+        (
+            [legs.release("h", 1, **H)] * 101,
+            errors.TooManyHoldParts,
+            "leg 101 of 101: after the earlier legs, hold h had 100 partial",
+        ),
         ([legs.update("b", state="closed")], errors.AccountNotEmpty, "or it had an open hold"),
         (
             [legs.update("b", velocity=[Limit("in", "week", amount=9, count=1)]), *[legs.hold("a", "b", 1)] * 2],
@@ -240,7 +244,8 @@ def test_refusal_by_a_limit_names_the_account_the_limit_its_use_and_its_end(clie
         assert (error.account, str(error)) == (
             "a",
             "a had used 70 of its outgoing limit of 100 a day, 40 needed (minor units); "
-            "the limit starts again at 2023-11-15T00:00:00Z",
+            "the limit starts again at 2023-11-15T00:00:00Z "
+            "(to try again, use a new id; only this refused payment needs one)",
         )
 
 

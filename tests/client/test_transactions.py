@@ -97,7 +97,11 @@ def test_answer_to_a_write_equals_what_is_read_later_and_survives_pickle_and_jso
 @pytest.mark.parametrize(
     ("steps", "kind", "message"),
     [
-        ([legs.transfer("a", "b", 2000)], errors.InsufficientFunds, "a had 999, 2000 needed (minor units)"),
+        (
+            [legs.transfer("a", "b", 2000)],
+            errors.InsufficientFunds,
+            "after the earlier legs, a had 999, 2000 needed (minor units)",
+        ),
         (
             [legs.transfer("ann:yen", "ext:yen", 501, currency="JPY")],
             errors.InsufficientFunds,
@@ -110,12 +114,12 @@ def test_answer_to_a_write_equals_what_is_read_later_and_survives_pickle_and_jso
         (
             [legs.update("b", ceiling=90), *CHECKOUT[:1]],
             errors.CeilingExceeded,
-            "b had room for 90 below its ceiling, 97 needed (minor units)",
+            "after the earlier legs, b had room for 90 below its ceiling, 97 needed (minor units)",
         ),
         (
             [legs.check("a", balance_min=1000)],
             errors.CheckFailed,
-            "the check of a found 999, and asked for balance_min 1000 (minor units)",
+            "after the earlier legs, the check of a found 999, and asked for balance_min 1000 (minor units)",
         ),
         ([legs.open("b")], errors.AccountExists, "b existed already"),
         ([legs.update("a", state="closed")], errors.AccountNotEmpty, "a could not be closed"),

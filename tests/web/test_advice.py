@@ -59,8 +59,12 @@ def test_advised_body_refunds_the_payer(api, route, body, refunded):
     [
         ("reversals", {"original": "picnic", "amount": 1}, 'as "payer" the account'),
         ("reversals", {"original": "order#1", "amount": 1, "payer": "ann"}, "/v1/releases"),
-        ("transfers", {"source": "kai", "target": "yui", "amount": 1}, 'send "currency": "JPY"'),
-        ("transfers", {"source": "ann", "target": "ben", "amount": 1, "currency": "JPY"}, 'leave out "currency"'),
+        ("transfers", {"source": "kai", "target": "yui", "amount": 1}, 'set currency to "JPY", and use a new id'),
+        (
+            "transfers",
+            {"source": "ann", "target": "ben", "amount": 1, "currency": "JPY"},
+            "leave out currency, and use a new id",
+        ),
         ("accounts", {"account": "eve", "currency": "JPY", "initial_balance": 1}, '"floor": "none"'),
         ("accounts", {"account": "eve", "velocity": [{"direction": "out", "period": "day"}]}, '"velocity": []'),
         ("transactions", {"legs": [{"kind": "update", "account": "ann"}]}, 'send "none"'),
@@ -71,6 +75,25 @@ def test_advice_names_json_fields(api, route, body, words):
     api.post("holds", "held", {"source": "ann", "target": "shop", "amount": 1})
     detail = api.post(route, "key", body)[1]["detail"]
     assert (words in detail, PYTHON.findall(detail)) == (True, []), detail
+
+
+def test_a_refused_set_up_works_with_a_new_key(api):
+    body = {"account": "cards", "currency": "USD"}
+    assert "add it first, and use a new id" in api.post("accounts", "set-up", body)[1]["detail"]
+    api.post("transactions", "usd", {"legs": [{"kind": "currency", "code": "USD", "exponent": 2}]})
+    assert [api.post("accounts", key, body)[0] for key in ("set-up", "set-up-2")] == [402, 201]
+
+
+def test_a_figure_from_between_two_legs_says_so(api):
+    legs = [
+        {"source": "ann", "target": "ben", "amount": 1},
+        {"kind": "check", "account": "ben", "balance_min": 0},
+    ]
+    # Ben has paid 90.00, 140.00 and 20.00, and got 0.50.
+    assert (
+        "after the earlier legs, the check of ben found -24949"
+        in api.post("transactions", "t", {"legs": legs})[1]["detail"]
+    )
 
 
 def test_advice_for_a_query_does_not_name_none(api):

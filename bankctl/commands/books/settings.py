@@ -10,7 +10,7 @@ import attrs
 
 from bankctl.commands.forecast import Forecast, should_proceed
 from bankctl.commands.payments.legs import TypedLeg, make_legs
-from bankctl.commands.payments.sending import before_sending, id_conflict
+from bankctl.commands.payments.sending import before_sending, id_conflict, refused_before
 from bankctl.commands.payments.transactions import send_transaction, try_legs
 from bankctl.errors import HINTS_BY_REASON, CommandFailed, Failure, failure_of
 from bankctl.ledger.causes import cause
@@ -90,12 +90,15 @@ def require_acceptance(context: CommandContext, leg: Leg, tx_id: str | None) -> 
         dry_result = context.bank.dry_run([TransactionRequest([leg], tx_id)], timeout_s=context.left_s())
     if dry_result.denied:
         reason, message = "PERMISSION_DENIED", "this caller may not do this"
-        raise CommandFailed(Failure(Exit.NOT_ALLOWED, Code.PERMISSION_DENIED, reason, message, HINTS_BY_REASON[reason]))
+        hint = HINTS_BY_REASON[reason].text()
+        raise CommandFailed(Failure(Exit.NOT_ALLOWED, Code.PERMISSION_DENIED, reason, message, hint))
     [result] = dry_result.results
     assert isinstance(result, Transaction), "the result of a TransactionRequest"
     if isinstance(result.error, IdConflict):
         raise id_conflict(result.error, "transaction")
     if result.error is not None:
-        message = f"this would be refused: {cause(result.legs[0]) or result.error}"
-        failure = failure_of(result.error)
-        raise CommandFailed(attrs.evolve(failure, exit=Exit.REFUSED, message=message, hint="nothing was sent"))
+        why = cause(result.legs[0]) or result.error
+        failure = attrs.evolve(failure_of(result.error), exit=Exit.REFUSED)
+        if result.repeated:
+            raise refused_before(failure, f"transaction {result.tx_id} was refused", result.time_ns, f": {why}")
+        raise CommandFailed(attrs.evolve(failure, message=f"this would be refused: {why}", hint="nothing was sent"))

@@ -17,7 +17,7 @@ from bankctl.commands.payments import transactions
 from bankctl.commands.payments.refund_wording import FlagAdviser, plan_listing
 from bankctl.commands.payments.sending import before_sending, id_conflict, was_sent
 from bankctl.commands.payments.transfers import find, not_recorded, send_once
-from bankctl.errors import CommandFailed, failure_of, usage
+from bankctl.errors import CommandFailed, failure_of, message_of, usage
 from bankctl.ledger.causes import LOOK_S
 from bankctl.ledger.currencies import Currencies, read_amount
 from bankctl.ledger.rows import money_of
@@ -29,6 +29,7 @@ from bankd.client import Prefix, RefundPlan, Transaction, Transfer
 from bankd.client.rules.refunds.price import paid_by
 from bankd.client.rules.refunds.selection import Refund
 from bankd.client.rules.totals import has_moved, is_charge
+from bankd.client.toolkit.answers import is_repeated
 from bankd.client.toolkit.blocking import blocking
 from bankd.client.toolkit.causes import beside_balance
 from bankd.client.toolkit.reads import plan_reverse
@@ -113,16 +114,17 @@ def _show_plan(context: CommandContext, make_plan: Callable[[], RefundPlan]) -> 
         raise id_conflict(error, "transaction") from None
     except TransferRefused as error:
         code = error.metadata.get("currency")
-        failure = failure_of(error, Currencies(context).named(code).exponent if code else None)
+        exponent = Currencies(context).named(code).exponent if code else None
+        source = None
         if isinstance(error, InsufficientFunds) and "available" in error.metadata:
             with suppress(BankError, CommandFailed):  # The refusal stands without this detail.
                 source = context.bank.get_account(error.metadata["from"], timeout_s=context.at_most_s(LOOK_S))
-                # The message says what the source has, and after its last comma what is needed. A hold or a floor can
-                # make the first amount differ from the balance. `beside_balance` then returns " available" or " above
-                # its floor", which goes before that comma.
-                has, _, needed = failure.message.rpartition(", ")
-                failure = attrs.evolve(failure, message=f"{has}{beside_balance(source)}, {needed}")
-        raise CommandFailed(attrs.evolve(failure, hint="this was a dry run")) from None
+        # A hold or a floor can make the funds of the source differ from its balance.
+        message = message_of(error, exponent, funds_are=beside_balance(source))
+        hint = "this was a dry run"
+        if is_repeated(error):
+            hint += "; this id is recorded as refused, so use a new id to try again"
+        raise CommandFailed(attrs.evolve(failure_of(error), message=message, hint=hint)) from None
     context.printer.listing(plan_listing(plan))
     if plan.denied:
         context.printer.warn("this caller may not send this refund")

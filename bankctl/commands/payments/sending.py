@@ -14,6 +14,7 @@ import attrs
 from bankctl.errors import CommandFailed, Failure, failure_of
 from bankctl.printing.columns import to_the_millisecond
 from bankctl.session.command_context import CommandContext
+from bankd.base.text.refusal_text import text_of
 from bankd.base.text.shell import shell_word
 from bankd.errors import TRY_LATER, BankError, IdConflict, TransferRefused
 
@@ -81,9 +82,9 @@ def was_sent(error: TransferRefused) -> bool:
 def id_conflict(error: IdConflict, noun: str) -> CommandFailed:
     """Return the failure for an id that is recorded with other fields. Its metadata keeps the ledger's names."""
     failure = failure_of(error, noun=noun)
-    typed = ", ".join(dict.fromkeys(TYPED_AS.get(name, name) for name in error.differs))
-    message = failure.message.replace(f"fields: {', '.join(error.differs)}", f"fields: {typed}")
-    return CommandFailed(attrs.evolve(failure, message=message))
+    text = text_of(error)
+    typed = tuple(dict.fromkeys(TYPED_AS.get(name, name) for name in text.differs))
+    return CommandFailed(attrs.evolve(failure, message=str(attrs.evolve(text, differs=typed))))
 
 
 def refused_before(failure: Failure, what: str, time_ns: int, why: str = "") -> CommandFailed:

@@ -16,9 +16,13 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from bankd.client.core.pending import ClientCall
+from bankd.client.core.records import restate
 from bankd.client.core.refusals import id_conflict
+from bankd.client.results import Transfer
+from bankd.client.transaction_results import Transaction
 from bankd.core.ledger.commands import RequestConflict, SubmitTransactions
 from bankd.core.ledger.excerpt import Names, Write, weight
+from bankd.errors import TransferRefused
 from bankd.types import DRY_RUN_CALLS_MAX, LEGS_MAX, AtLeast, LogIndex, ReadMode
 from bankd.wire.call_table import RPCS
 from bankd.wire.client_codec import encode_read_mode
@@ -69,9 +73,15 @@ class DryRunRequests:
 
 
 def _results(step: Step, answer: bytes | RequestConflict) -> list[Any]:
-    if isinstance(answer, bytes):
-        return step.call.decode(answer)
-    return [id_conflict(step.call.idempotency_key, answer.differs, None)]
+    if not isinstance(answer, bytes):
+        return [id_conflict(step.call.idempotency_key, answer.differs, None)]
+    results = step.call.decode(answer)
+    for result in results:
+        # A dry run uses up no id. Advice to change the id would be wrong, and could get a payment made under both.
+        is_refused = isinstance(result, Transfer | Transaction) and isinstance(result.error, TransferRefused)
+        if is_refused and not result.repeated:
+            restate(result, retry="")
+    return results
 
 
 def _parts(steps: Sequence[Step]) -> Iterator[list[Step]]:

@@ -8,12 +8,15 @@ Results are frozen. For speed, `transfer_of` fills in a mutable subclass, and th
 (result_parts.py).
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from datetime import date
 from typing import Any, Final
 
+import attrs
+
+from bankd.base.text.refusal_text import text_of
 from bankd.client.core.arguments import NEVER
-from bankd.client.core.refusals import currency_cause, recorded_error
+from bankd.client.core.refusals import recorded_error, reworded
 from bankd.client.hold_results import Hold, new_hold
 from bankd.client.result_parts import NO_FIELDS, REFUSED_WRITE_MARKER, Fields, fast_constructor, unfrozen_subclass
 from bankd.client.results import Account, Transfer
@@ -124,26 +127,41 @@ def transfer_of(record: TransferRecord, balance: int | None = None) -> Transfer:
     return transfer if record.reason is _OK else with_refusal(transfer, record.reason)
 
 
-def with_refusal(recorded: Transfer, reason: Reason, legs: Sequence[Transfer] = (), cause: str = "") -> Transfer:
+def with_refusal(recorded: Transfer, reason: Reason, legs: Sequence[Transfer] = ()) -> Transfer:
     """Set the `error` of a refused row in place, and return the row. The application must not have seen it yet.
 
-    `legs` are those of the row's transaction, and `cause` replaces the default explanation in the message.
+    `legs` are those of the row's transaction.
     """
     if not recorded.ok:
-        object.__setattr__(recorded, "error", recorded_error(recorded, reason, legs, cause))
+        object.__setattr__(recorded, "error", recorded_error(recorded, reason, legs))
     return recorded
 
 
 def refused_write(sent: Transfer, reason: Reason, legs: Sequence[Transfer] = ()) -> Transfer:
     """Like `with_refusal`, for the result of a refused write. That result warns if it is used as a truth value."""
-    cause = currency_cause(sent, {}) if reason is Reason.CURRENCY_MISMATCH else ""
-    with_refusal(sent, reason, legs, cause)
+    with_refusal(sent, reason, legs)
     mark_as_write(sent.error)
     return sent
 
 
 def mark_as_write(error: BankError | None) -> None:
     setattr(error, REFUSED_WRITE_MARKER, True)
+
+
+def restate(done: Transfer | Transaction, facts: Mapping[str, str] = NO_FIELDS, **parts: Any) -> None:
+    """Replace these parts of the `RefusalText` of a refused write's error, and add `facts` to its metadata.
+
+    This mutates a frozen result, so call it before the application sees the result.
+    """
+    assert done.error is not None, "only a refused write has an error to restate"
+    replace_error(done, reworded(done.error, attrs.evolve(text_of(done.error), **parts), facts))
+
+
+def replace_error(done: Transfer | Transaction, error: BankError) -> None:
+    mark_as_write(error)
+    object.__setattr__(done, "error", error)
+    if isinstance(done, Transaction):
+        object.__setattr__(done.legs[done.leg - 1], "error", error)
 
 
 def transaction_of(rows: Sequence[Transfer]) -> Transaction:
@@ -156,8 +174,8 @@ def transaction_of(rows: Sequence[Transfer]) -> Transaction:
         refused_leg = decisive.leg or 1  # Legs count from 1, but the row of a single leg has 0.
     else:
         decisive, refused_leg = first, 0
-    if causes and decisive.reason is Reason.INSUFFICIENT_FUNDS:
-        # Build the error again, because its message depends on the other legs if several sources share a payment.
+    if causes and decisive.reason is not None and decisive.leg:
+        # Build the error again, because its message depends on the other legs.
         with_refusal(decisive, decisive.reason, legs)
     return new_transaction(
         first.tx_id, decisive.status, first.index, first.time_ns, legs, decisive.error, refused_leg, first.memo,

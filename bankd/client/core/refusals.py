@@ -3,6 +3,9 @@
 An example of a message is "leg 2 of 3: ann had 300, 500 needed (minor units of EUR)". Messages are in the past tense,
 since a retry gets the recorded refusal whatever the accounts hold by then. Each amount in them comes with its unit.
 
+A message is built from the parts of a `RefusalText`. Advice belongs in its part `advice`, and never in the cause. Only
+then does the message add that the next try needs a new id.
+
 A *row* is one record of the ledger's history: a transfer, a leg of any kind, or the header of a transaction with
 several legs. `Transfer` represents all of these. A *tenant* is a caller that may read only the accounts with certain
 prefixes.
@@ -15,11 +18,13 @@ not cover.
 See docs/reference/rules.md for K44 and K52.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
+from operator import attrgetter
 from typing import Final
 
 import attrs
 
+from bankd.base.text.refusal_text import RefusalText, keep_text
 from bankd.base.text.times import rfc3339
 from bankd.client.results import Transfer
 from bankd.client.toolkit.answers import REPEATED_END
@@ -48,13 +53,31 @@ _WITH_NEEDED: Final = {
     Reason.HOLD_EXCEEDED,
     Reason.ACCOUNT_EXPIRED,
 }
+# What to change before the next try. The words must suit Python and HTTP alike.
+_ADVICE: Final[Mapping[Reason, str]] = {
+    Reason.CURRENCY_MISMATCH: "set currency to the code of both accounts",
+    Reason.UNKNOWN_CURRENCY: "add it first",
+    Reason.TOO_MANY_HOLDS: "capture or release some",
+    Reason.TOO_MANY_HOLD_PARTS: "let the next one end the hold",
+    Reason.TOO_MANY_HOLD_EXTENSIONS: "place a new hold",
+    Reason.PERIOD_CLOSED: "use a later one",
+}
+_REFUND_ONLY_THE_CHARGE: Final = (
+    "if a payment both refunded and charged, refund the charge with amount, payer and pro_rata, "
+    "which also refunds any other payers"
+)
+# The causes of these reasons say when the obstacle ends.
+_NAMING_A_TIME: Final = (Reason.VELOCITY_EXCEEDED, Reason.PERIOD_NOT_OVER)
+_ABOUT_ONE_HOLD: Final = (Reason.HOLD_EXCEEDED, Reason.TOO_MANY_HOLD_PARTS, Reason.TOO_MANY_HOLD_EXTENSIONS)
+_ABOUT_BALANCES: Final = (Reason.INSUFFICIENT_FUNDS, Reason.CEILING_EXCEEDED, Reason.CHECK_FAILED)
+_BOUNDING_SETTINGS: Final = frozenset({"floor", "ceiling", "state", "spend_until", "velocity"})
 
 
-def recorded_error(row: Transfer, reason: Reason, legs: Sequence[Transfer] = (), cause: str = "") -> BankError:
+def recorded_error(row: Transfer, reason: Reason, legs: Sequence[Transfer] = ()) -> BankError:
     """Return the error of a refused row. If its transaction has several legs, the message names the leg.
 
-    `legs` are those of its transaction, if they are at hand. Only they tell what kind of chain the row is in.
-    `cause` replaces the default explanation, if the caller knows more than the row records.
+    `legs` are those of its transaction, if they are at hand. Only they tell what kind of chain the row is in, and
+    whether earlier legs have changed its figures.
     """
     chain = chain_of(row, legs) if reason is Reason.INSUFFICIENT_FUNDS else [row]
     # A leg with `to_ceiling` may pay less than its amount, so its error says that "up to" that amount was needed. But
@@ -83,12 +106,71 @@ def recorded_error(row: Transfer, reason: Reason, legs: Sequence[Transfer] = (),
         metadata["left_over"] = str(row.left_over)
     if row.missing:
         metadata["missing"] = ",".join(row.missing)
-    message = leg_prefix(row) + (cause or refusal_cause(row, reason, chain))
     if row.leg:
         metadata |= {"client_tx_id": row.tx_id.rpartition("#")[0], "leg": str(row.leg)}
-    if row.repeated:
-        message += repeat_note(rfc3339(row.time_ns))
-    return to_error(Refusal(Code.FAILED_PRECONDITION, reason.name, message, metadata=metadata))
+    text = RefusalText(
+        place=_place(row),
+        moment="after the earlier legs, " if _is_between_legs(row, reason, legs) else "",
+        cause=refusal_cause(row, reason, chain),
+        advice=_advice(row, reason),
+        retry=f"use a new id; only this refused {'payment' if row.target else 'transaction'} needs one",
+        names_a_time=reason in _NAMING_A_TIME,
+        repeat_note=repeat_note(rfc3339(row.time_ns)) if row.repeated else "",
+    )
+    return keep_text(to_error(Refusal(Code.FAILED_PRECONDITION, reason.name, str(text), metadata=metadata)), text)
+
+
+def reworded(error: BankError, text: RefusalText, facts: Mapping[str, str]) -> BankError:
+    """Return an error of the same reason, with `text` as its message, and with `facts` added to its metadata."""
+    refusal = attrs.evolve(error.refusal, message=str(text), metadata={**error.metadata, **facts})
+    return keep_text(to_error(refusal), text)
+
+
+def _advice(row: Transfer, reason: Reason) -> str:
+    if reason is Reason.INVALID_REVERSAL and not row.available and row.legs > 1:
+        return _REFUND_ONLY_THE_CHARGE
+    return _ADVICE.get(reason, "")
+
+
+def _is_between_legs(row: Transfer, reason: Reason, legs: Sequence[Transfer]) -> bool:
+    """Whether a figure of the refusal may include the effect of an earlier leg of its transaction.
+
+    The refusal has rolled that leg back, so no read of the account ever shows the figure. Without `legs`, any earlier
+    leg may have had such an effect. A tenant's `legs` are enough, because it sees every leg of the accounts whose
+    figures it gets.
+    """
+    if reason is Reason.OTHER_LEG_REFUSED:  # It has no figure. Return early, because 999 legs may have this reason.
+        return False
+    chain = [leg for leg in chain_of(row, legs) if leg.leg <= row.leg]
+    # These figures are totals of a whole chain, so the chain's own legs have not changed them.
+    is_total = reason is Reason.INSUFFICIENT_FUNDS or row.left_over > 0
+    first = row.leg
+    if is_total:
+        first = chain[0].leg - 1 if chain[0].continues else chain[0].leg  # `legs` may lack the chain's beginning.
+    earlier = [leg for leg in legs if leg.leg < first]
+    if reason in _ABOUT_ONE_HOLD:
+        changing = [leg for leg in earlier if row.hold in (leg.tx_id, leg.hold, leg.named_hold)]
+    elif reason is Reason.INVALID_REVERSAL:
+        changing = [leg for leg in earlier if row.reverses in (leg.tx_id, leg.reverses)]
+    elif row.exceeded is not None:
+        account_of = attrgetter("source" if row.exceeded.limit.direction == "out" else "target")
+        account = account_of(row)
+        changing = [leg for leg in earlier if leg.target and account_of(leg) == account]
+        changing += [leg for leg in earlier if leg.source == account and "velocity" in leg.settings]
+    elif reason in _ABOUT_BALANCES and row.available is not None:  # A tenant gets no figures of other accounts.
+        account_of = attrgetter("target" if reason is Reason.CEILING_EXCEEDED else "source")
+        accounts = set(map(account_of, chain if is_total else [row]))
+        changing = [leg for leg in earlier if _changes_funds(leg, accounts)]
+    else:
+        return False
+    return bool(changing) if legs else first > 1
+
+
+def _changes_funds(leg: Transfer, accounts: Container[str]) -> bool:
+    """Whether a leg may change what one of these accounts can pay or take."""
+    if leg.target:
+        return leg.source in accounts or leg.target in accounts
+    return leg.source in accounts and not _BOUNDING_SETTINGS.isdisjoint(leg.settings)
 
 
 def chain_of(row: Transfer, legs: Sequence[Transfer]) -> list[Transfer]:
@@ -107,7 +189,7 @@ def as_plain_payment(row: Transfer, needed: int) -> Transfer:
     return attrs.evolve(row, amount=needed, up_to=False, continues=False, to_ceiling=False, at_most=None)
 
 
-def leg_prefix(row: Transfer) -> str:
+def _place(row: Transfer) -> str:
     """Return the beginning of the message about a row, which names its leg if there are several."""
     return f"leg {row.leg} of {row.legs}: " if row.leg else ""
 
@@ -126,11 +208,14 @@ def id_conflict(tx_id: str, differs: Sequence[str], row: Transfer | None) -> Ban
     """Return the error for an id that is recorded with other fields. `row` is the leg that differs, if one does."""
     metadata = {} if row is None else _ids(row)
     metadata |= {"client_tx_id": tx_id, "differs": ",".join(differs)}
-    message = f"id {tx_id if row is None else row.tx_id} is recorded with other fields: {', '.join(differs)}"
     if row is not None and row.leg:
         metadata["leg"] = str(row.leg)
-        message = leg_prefix(row) + message
-    return to_error(Refusal(Code.ALREADY_EXISTS, "ID_CONFLICT", message, metadata=metadata))
+    text = RefusalText(
+        place="" if row is None else _place(row),
+        cause=f"id {tx_id if row is None else row.tx_id} is recorded with other fields",
+        differs=tuple(differs),
+    )
+    return keep_text(to_error(Refusal(Code.ALREADY_EXISTS, "ID_CONFLICT", str(text), metadata=metadata)), text)
 
 
 def malformed(row: Transfer) -> BankError:
@@ -224,8 +309,7 @@ def limit_cause(row: Transfer, use: LimitUse) -> str:
     else:
         needed = _needed_words(row, Reason.VELOCITY_EXCEEDED)
         used = f"{use.amount} of its {way} limit of {limit.amount} a {limit.period}, {needed}"
-    who = f"with the earlier legs, {account} would have" if row.continues else f"{account} had"
-    return f"{who} used {used}; the limit starts again at {rfc3339(use.resets_ns).replace('.000000000', '')}"
+    return f"{account} had used {used}; the limit starts again at {rfc3339(use.resets_ns).replace('.000000000', '')}"
 
 
 def _unit(row: Transfer) -> str:
@@ -241,22 +325,19 @@ def refusal_cause(row: Transfer, reason: Reason, chain: Sequence[Transfer], *, i
     return _limit_or_hold_cause(row, reason, either, unit) or _other_cause(row, reason, either, unit)
 
 
-def currency_cause(row: Transfer, currencies: Mapping[str, str]) -> str:
-    """Say how to correct a write that got CURRENCY_MISMATCH. `currencies` has the codes of the known accounts."""
+def currency_advice(currencies: Mapping[str, str]) -> str:
+    """Say how to correct a write that got CURRENCY_MISMATCH. `currencies` has the codes of the known accounts.
+
+    The words suit Python and HTTP alike, where the argument and the field are both named `currency`.
+    """
     codes = set(currencies.values())
     facts = " and ".join(f"{account} has {code or 'the default currency'}" for account, code in currencies.items())
     if len(codes) > 1:
-        advice = f"{facts}: send an exchange with a leg in each currency"
-    elif not codes:  # The accounts of a batch are not read.
-        advice = "pass the code of both accounts as currency="
-    elif len(currencies) == 1:  # A tenant may read only its own account.
-        advice = f"{facts}: pass the code of both accounts as currency="
-    else:  # Both accounts have the same currency, and the write named another.
-        code = codes.pop()
-        advice = f'pass currency="{code}"' if code else "leave out currency="
-    named = f"the currency {row.currency}" if row.currency else "the default currency"
-    new_id = "use a new id; only this refused payment needs one"
-    return f"{row.source} or {row.target} did not have {named} ({advice}, and {new_id})"
+        return f"{facts}: send an exchange with a leg in each currency"
+    if len(currencies) < 2:  # A tenant may read only its own accounts.
+        return ": ".join(filter(None, (facts, _ADVICE[Reason.CURRENCY_MISMATCH])))
+    code = codes.pop()  # Both accounts have this currency, and the write named another.
+    return f'set currency to "{code}"' if code else "leave out currency"
 
 
 def _lack_of_funds(row: Transfer, chain: Sequence[Transfer], *, is_limited: bool) -> str:
@@ -292,14 +373,9 @@ def _limit_or_hold_cause(row: Transfer, reason: Reason, either: str, unit: str) 
         case Reason.CEILING_EXCEEDED if row.available is None:
             return f"{target} had no room for {needed} below its ceiling {unit}"
         case Reason.INVALID_REVERSAL if not row.available:
-            advice = (
-                "; if a payment both refunded and charged, refund the charge with amount, payer and pro_rata, "
-                "which also refunds any other payers"
-            )
             return (
                 f"nothing of transfer {row.reverses} could be reversed (all was returned, it had the limit of "
                 f"{REVERSALS_MAX} reversals, it moved no money between these accounts, or it is a reversal itself)"
-                f"{advice if row.legs > 1 else ''}"
             )
         case Reason.INVALID_REVERSAL:
             return f"{row.available} of transfer {row.reverses} was left to reverse, {row.amount} needed {unit}"
@@ -312,15 +388,12 @@ def _limit_or_hold_cause(row: Transfer, reason: Reason, either: str, unit: str) 
         case Reason.TOO_MANY_HOLDS:
             return (
                 f"the bank had its limit of {HOLDS_MAX} open holds, or {HOLDS_MAX - HOLDS_RESERVED} of which this "
-                f"caller had {CALLER_HOLDS_FEW} or more (capture or release some)"
+                f"caller had {CALLER_HOLDS_FEW} or more"
             )
         case Reason.TOO_MANY_HOLD_EXTENSIONS:
-            return f"hold {row.hold} had {HOLD_EXTENSIONS_MAX} extensions already, which is the limit (place a new one)"
+            return f"hold {row.hold} had {HOLD_EXTENSIONS_MAX} extensions already, which is the limit"
         case Reason.TOO_MANY_HOLD_PARTS:
-            return (
-                f"hold {row.hold} had {HOLD_PARTS_MAX} partial captures and releases already, which is the limit "
-                "(the next one must end it)"
-            )
+            return f"hold {row.hold} had {HOLD_PARTS_MAX} partial captures and releases already, which is the limit"
         case Reason.VELOCITY_EXCEEDED:
             return limit_cause(row, row.exceeded) if row.exceeded else f"a velocity limit of {either} refused"
     return None
@@ -337,7 +410,7 @@ def _other_cause(row: Transfer, reason: Reason, either: str, unit: str) -> str:
         case Reason.CURRENCY_MISMATCH if row.currency:
             return f"{either} did not have the currency {row.currency}"
         case Reason.CURRENCY_MISMATCH:
-            return f"{either} did not have the default currency (name the currency of both accounts)"
+            return f"{either} did not have the default currency"
         case Reason.ACCOUNT_FROZEN:
             return f"{source} allowed no debits, or {target} no credits"
         case Reason.ACCOUNT_EXPIRED:
@@ -356,7 +429,7 @@ def _other_cause(row: Transfer, reason: Reason, either: str, unit: str) -> str:
                 f"{source} would have had more than {LABELS_MAX} labels, or more than {LABELS_BYTES_MAX} bytes of them"
             )
         case Reason.UNKNOWN_CURRENCY:
-            return f"the bank did not have the currency {row.currency} (add it first)"
+            return f"the bank did not have the currency {row.currency}"
         case Reason.CURRENCY_EXISTS if row.settings.get("is_default"):
             return f"the default currency had another code, or another currency had the code {row.currency}"
         case Reason.CURRENCY_EXISTS:
@@ -364,7 +437,7 @@ def _other_cause(row: Transfer, reason: Reason, either: str, unit: str) -> str:
         case Reason.TOO_MANY_CURRENCIES:
             return f"the bank had {CURRENCIES_MAX} currencies already, which is the limit"
         case Reason.PERIOD_CLOSED:
-            return f"the value date {row.value_date} was in a closed period (use a later one, and a new id)"
+            return f"the value date {row.value_date} was in a closed period"
         case Reason.PERIOD_NOT_OVER:
             return f"{row.settings['last_day']} had not ended in every time zone (it has at 12:00 UTC of the next day)"
         case _:

@@ -96,10 +96,10 @@ def note_left_out(done: Transaction, accounts: Sequence[AccountRecord], code: st
     others = [record for record in accounts if record.account not in named and not any(_ineligibility(code, record))]
     if left_out := sum([_spendable(record) > 0 for record in others]):
         note = (
-            f"the payment named {len(done.legs)} accounts, and left out {left_out} more that have money "
-            f"(send it with a new id, or in parts: one payment can take from at most {LEGS_MAX} accounts)"
+            f"the payment named {len(done.legs)} accounts, and left out {left_out} more that have money, "
+            f"because one payment can take from at most {LEGS_MAX} accounts"
         )
-        add_note(done, note, {"sources_left_out": str(left_out)})
+        add_note(done, note, {"sources_left_out": str(left_out)}, advice="send it again, whole or in parts")
 
 
 def note_closed(done: Transaction, accounts: Sequence[AccountRecord], amount: int) -> None:

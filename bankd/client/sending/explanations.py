@@ -19,19 +19,17 @@ from typing import Final
 import attrs
 
 from bankd.base.system.signal_errors import SuppressOwn
-from bankd.base.text.times import rfc3339
-from bankd.client.core.records import mark_as_write
+from bankd.base.text.refusal_text import text_of
+from bankd.client.core.records import replace_error, restate
 from bankd.client.core.refusals import (
     as_plain_payment,
     chain_of,
-    currency_cause,
-    leg_prefix,
+    currency_advice,
     limit_cause,
     limit_metadata,
     may_be_in_chain,
     recorded_error,
     refusal_cause,
-    repeat_note,
 )
 from bankd.client.operations import Client, countdown
 from bankd.client.results import Account, Transfer
@@ -40,7 +38,6 @@ from bankd.client.transaction_results import Transaction
 from bankd.core.velocity import LimitUse, period_end_ns
 from bankd.errors import BankError, InsufficientFunds
 from bankd.types import BALANCE_MAX, NO_CEILING, AccountState, Reason
-from bankd.wire.refusal_codec import to_error
 
 LOOK_S_MAX: Final = 1.0  # for all reads together; short, because they only delay a refusal that is already final
 
@@ -101,7 +98,7 @@ async def _name_account(reader: PastAccounts, done: Transfer | Transaction) -> N
     for name, states, words in suspects:
         account = await reader.unchanged(name)
         if account is not None and account.state in states:
-            _restate(done, f"{leg_prefix(reader.leg)}{name} {words}", {"account": name})
+            restate(done, {"account": name}, cause=f"{name} {words}")
             return
 
 
@@ -110,7 +107,7 @@ async def _name_currency(reader: PastAccounts, done: Transfer | Transaction) -> 
     leg = reader.leg
     accounts = [await reader.current(name) for name in (leg.source, leg.target)]
     currencies = {account.account: account.currency for account in accounts if account is not None}
-    _restate(done, leg_prefix(leg) + currency_cause(leg, currencies), {})
+    restate(done, advice=currency_advice(currencies))
 
 
 async def _name_limit(
@@ -134,7 +131,7 @@ async def _name_limit(
             payment = as_plain_payment(attrs.evolve(leg, source=name), leg.asked)
             note = f"when the client looked afterwards, a velocity limit held money back: {limit_cause(payment, use)}"
             cause = refusal_cause(leg, Reason.INSUFFICIENT_FUNDS, chain, is_limited=True)
-            _restate(done, f"{leg_prefix(leg)}{cause}; {note}", limit_metadata(payment, use))
+            restate(done, limit_metadata(payment, use), cause=f"{cause}; {note}")
             return
 
 
@@ -146,7 +143,7 @@ async def _correct_needed_amount(
     If 100 was offered to targets that have room for 60, the row records 100, but the source needed only 60.
     """
     if (parts := await _waterfall_amounts(reader, waterfall)) is not None:
-        _replace_error(done, recorded_error(as_plain_payment(reader.leg, sum(parts)), Reason.INSUFFICIENT_FUNDS))
+        _word_as_one_payment(reader, done, as_plain_payment(reader.leg, sum(parts)))
 
 
 async def _correct_limit_use(reader: PastAccounts, done: Transfer | Transaction, waterfall: Sequence[Transfer]) -> None:
@@ -167,7 +164,16 @@ async def _correct_limit_use(reader: PastAccounts, done: Transfer | Transaction,
     earlier = [part for number, part in counted.items() if number < leg.leg]
     before = attrs.evolve(use, amount=use.amount - sum(earlier), count=use.count - len(earlier))
     payment = as_plain_payment(attrs.evolve(leg, exceeded=before), sum(counted.values()))
-    _replace_error(done, recorded_error(payment, Reason.VELOCITY_EXCEEDED))
+    _word_as_one_payment(reader, done, payment)
+
+
+def _word_as_one_payment(reader: PastAccounts, done: Transfer | Transaction, payment: Transfer) -> None:
+    """Build the error again, as if `payment` had been sent in place of the refused waterfall."""
+    assert done.error is not None, "only a refused write is explained"
+    assert done.reason is not None, "only a refused write is explained"
+    retry = text_of(done.error).retry  # A dry run has none.
+    replace_error(done, recorded_error(payment, done.reason, [*reader.earlier, payment]))
+    restate(done, retry=retry)
 
 
 async def _add_overdraft(reader: PastAccounts, done: Transfer | Transaction) -> None:
@@ -297,30 +303,8 @@ def allowance(use: LimitUse) -> int:
     return BALANCE_MAX if limit.amount is None else max(limit.amount - use.amount, 0)
 
 
-def add_note(done: Transfer | Transaction, note: str, facts: Mapping[str, str]) -> None:
-    """Add a sentence and metadata to the error of a refused write that no caller has seen yet."""
-    _restate(done, f"{_base_message(done)}; {note}", facts)
-
-
-def _base_message(done: Transfer | Transaction) -> str:
-    return str(done.error).removesuffix(_repeat_suffix(done))
-
-
-def _restate(done: Transfer | Transaction, message: str, facts: Mapping[str, str]) -> None:
-    """Replace the message of a refused write's error, and add `facts` to its metadata."""
-    assert done.error is not None, "only a refused write has an error to restate"
-    metadata = {**done.error.metadata, **facts}
-    _replace_error(
-        done, to_error(attrs.evolve(done.error.refusal, message=message + _repeat_suffix(done), metadata=metadata))
-    )
-
-
-def _replace_error(done: Transfer | Transaction, error: BankError) -> None:
-    mark_as_write(error)
-    object.__setattr__(done, "error", error)
-    if isinstance(done, Transaction):
-        object.__setattr__(done.legs[done.leg - 1], "error", error)
-
-
-def _repeat_suffix(done: Transfer | Transaction) -> str:
-    return repeat_note(rfc3339(done.time_ns)) if done.repeated else ""
+def add_note(done: Transfer | Transaction, note: str, facts: Mapping[str, str], advice: str = "") -> None:
+    """Add a sentence, metadata and any advice to the error of a refused write that no caller has seen yet."""
+    assert done.error is not None, "only a refused write has an error to add to"
+    text = text_of(done.error)
+    restate(done, facts, cause=f"{text.cause}; {note}", advice=advice or text.advice)

@@ -33,7 +33,7 @@ class PastAccounts:
     leg: Transfer
     # The transaction's legs before the refused chain. The refused leg saw their effects, but no read does, because the
     # refusal rolled them back.
-    _earlier: Sequence[Transfer]
+    earlier: Sequence[Transfer]
     _applied: int
     _left_s: Callable[[], float]  # returns the timeout of the next read
     _accounts: dict[str, Account] = attrs.field(factory=dict, init=False)
@@ -41,7 +41,7 @@ class PastAccounts:
     async def unchanged(self, name: str) -> Account | None:
         """Return the current account, or None if access is denied or the refused leg may have seen other settings."""
         # An earlier leg with settings and without a target, such as an update, may have changed this account.
-        if any(leg.source == name and leg.settings and not leg.target for leg in self._earlier):
+        if any(leg.source == name and leg.settings and not leg.target for leg in self.earlier):
             return None
         account = await self.current(name)
         return account if account is not None and account.updated_index < self.leg.index else None
@@ -63,7 +63,7 @@ class PastAccounts:
         if there are too many rows to undo.
         """
         name, balance = account.account, account.balance
-        if any(leg.target and name in (leg.source, leg.target) for leg in self._earlier):
+        if any(leg.target and name in (leg.source, leg.target) for leg in self.earlier):
             return None
         query = ListTransfers(
             AccountId(name), until_index=account.index, newest_first=True, limit=ROWS_UNDONE_MAX, kinds=tuple(LegKind)

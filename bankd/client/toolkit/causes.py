@@ -15,6 +15,7 @@ from typing import Final, Self
 
 import attrs
 
+from bankd.base.text.refusal_text import text_of
 from bankd.client import Account, Hold, Transfer
 from bankd.client.core.refusals import may_be_in_chain
 from bankd.client.rules.rows import transaction_id
@@ -90,8 +91,17 @@ class Wording:
     def cause(self, done: Transfer, missing: tuple[str, ...] = (), known: Background = NOTHING_KNOWN) -> str:
         """Return what made the ledger refuse a row, or "" if there is no more to say than the reason.
 
+        `missing` has the accounts that did not exist, if the caller has looked them up. If earlier legs of the
+        transaction may have changed a figure, the text begins by saying so.
+        """
+        moment = "" if done.error is None else text_of(done.error).moment
+        return moment + self._cause_by_reason(done, missing, known)
+
+    def _cause_by_reason(self, done: Transfer, missing: tuple[str, ...], known: Background) -> str:
+        """Return the text for the row's reason.
+
         The branches handle the refusals whose text depends on more than the reason. The table at the end has one text
-        for each other reason. `missing` has the accounts that did not exist, if the caller has looked them up.
+        for each other reason.
         """
         source = done.source
         available = self.money(done, done.available or 0)
@@ -150,8 +160,7 @@ class Wording:
         is_upper_bound = "needed_is_max" in done.error.metadata
         amount = self.money(done, int(done.error.metadata["needed"]))
         needed = "" if use.limit.amount is None else f", {'up to ' if is_upper_bound else ''}{amount} needed"
-        who = f"with the earlier legs, {account} would have" if is_upper_bound and done.continues else f"{account} had"
-        return f"{who} used {used} of its limit {limit}{needed}; it starts again on {self.time(use.resets_ns)}"
+        return f"{account} had used {used} of its limit {limit}{needed}; it starts again on {self.time(use.resets_ns)}"
 
     def overdraft(self, done: Transfer) -> str:
         """Return a note to end a message with, if the client has found that a source was below its floor (K65)."""

@@ -346,7 +346,7 @@ def test_reversal_beyond_the_limit_names_the_limit_and_what_to_do(ask, server): 
     assert (ran.exit, ran.err) == (
         Exit.REFUSED,
         "error: INVALID_REVERSAL: transfer t1 has 100 reversals already, which is the limit for one transfer "
-        "(pay the rest back with bankctl transfer; see: bankctl status t1)\n",
+        "(pay the rest back with bankctl transfer, and a new id; see: bankctl status t1)\n",
     )
 
 

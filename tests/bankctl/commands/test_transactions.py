@@ -166,10 +166,10 @@ def test_a_refused_sweep_shows_no_invented_amount(ask):
 
 
 def test_an_account_in_an_unknown_currency_gets_one_piece_of_advice(ask):
-    error = (
-        "error: UNKNOWN_CURRENCY: the bank had no currency USD (see bankctl currency list, and bankctl currency add)"
+    assert ask("account create eve --currency USD --tx-id eve").err == (
+        "error: UNKNOWN_CURRENCY: the bank had no currency USD (see bankctl currency list, and bankctl currency add; "
+        "the id eve is recorded as refused, so use a new id to try again)\n"
     )
-    assert ask("account create eve --currency USD").err == f"{error}\n"
 
 
 @pytest.mark.parametrize(
@@ -241,13 +241,15 @@ def test_the_json_of_a_transaction_is_that_of_the_client(ask, server, currencies
 def test_a_refusal_names_the_leg_and_the_cause_now_and_later(ask):
     line = f"{ORDER} --leg 'check acct1 --available-min 5'"
     ran = ask(line)
-    cause = "leg 3 of 3 (check acct1 available min 5.00): the check found 2.50 ("
+    cause = "leg 3 of 3 (check acct1 available min 5.00): after the earlier legs, the check found 2.50 ("
     assert (ran.exit, ran.out, ran.err.startswith(f"error: CHECK_FAILED: {cause}")) == (Exit.REFUSED, "", True)
     again = ask(f"{line} -o json").error
     assert (again["metadata"]["leg"], again["metadata"]["repeated"], cause in again["message"]) == ("3", "true", True)
     shown = ask("status order")
     assert shown.exit is Exit.REFUSED
-    assert shown.lines[3] == "  3  check acct1  available min 5.00   refused: check failed (the check found 2.50)"
+    assert shown.lines[3] == (
+        "  3  check acct1  available min 5.00   refused: check failed (after the earlier legs, the check found 2.50)"
+    )
 
 
 def test_a_repeated_id_changes_nothing_and_says_so_in_every_format(ask):

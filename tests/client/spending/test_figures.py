@@ -185,7 +185,7 @@ def test_waterfall_does_not_call_its_own_first_leg_used(bank, limit, of_call, of
     said = str(bank.try_waterfall("ann", DEBTS, 60, tx_id="t").error)
     assert said.startswith("leg 2 of 3: ann had used 0 of its")
     assert of_call in said
-    assert f"with the earlier legs, ann would have used {of_row}" in str(bank.get_transaction("t").error)
+    assert f"after the earlier legs, ann had used {of_row}" in str(bank.get_transaction("t").error)
 
 
 def test_up_to_does_not_say_that_all_the_rest_of_its_amount_was_too_much(bank):

@@ -99,7 +99,7 @@ def test_tenant_finds_its_refusal_by_keyboard_and_nothing_of_others(tab, home):
     tab.browser.find_element(By.TAG_NAME, "summary").send_keys(Keys.ENTER)
     tab.wait("main", "99.00")
     tab.browser.find_element(By.LINK_TEXT, "acme-2").send_keys(Keys.ENTER)
-    tab.wait("body", "Leg 2 of 2", f"because {EVIL} had 61.77 EUR")
+    tab.wait("body", "Leg 2 of 2", f"because after the earlier legs, {EVIL} had 61.77 EUR")
     assert tab.browser.execute_script("return document.cookie") == ""
     tab.browser.get(f"{home}/account?id=wallet:ann")
     tab.wait("body", "You may not see this")

@@ -204,7 +204,11 @@ def test_chart_has_room_for_all_balances(balances):
     [
         ("gift-1", "because wallet:ann had used 166.00 EUR of its limit of 250.00 EUR out per day, 96.00 EUR needed"),
         ("gift-2", "to shop:books was refused because wallet:hiro allowed no debits."),
-        ("acme-2", f"Leg 2 of 2, the transfer of 99.00 EUR from {EVIL} to fees, was refused because {EVIL} had 61.77"),
+        (
+            "acme-2",
+            f"Leg 2 of 2, the transfer of 99.00 EUR from {EVIL} to fees, was refused because "
+            f"after the earlier legs, {EVIL} had 61.77",
+        ),
         ("late", "because hold rental-1 was captured by rental-1-return on"),
         ("rental-1", "Capture of 46.00 EUR, which released 34.00 EUR rental-1-return"),
         ("rental-1-return", "Capture of the hold rental-1"),
