@@ -10,7 +10,7 @@ import type { BankError } from './errors.js';
 import type { AccountState } from './legs.js';
 import type { CallOptions } from './options.js';
 import { ACCOUNTS_READ_MAX, PastAccounts, type ReadAccount } from './past_accounts.js';
-import { asPlainPayment, chainOf, limitCause, limitMetadata, place, refusalOf, refusedRows, restated } from './refusals.js';
+import { asPlainPayment, chainOf, limitCause, limitMetadata, refusalOf, refusedRows, restated, withNote } from './refusals.js';
 import { NO_CEILING, type Transfer } from './results.js';
 import { sum } from './transactions.js';
 import { canGive, hadBegun } from './velocity.js';
@@ -53,7 +53,7 @@ async function withAccount(error: BankError, past: PastAccounts): Promise<BankEr
   };
   for (const [account, states, words] of suspects[error.reason] ?? []) {
     const found = await past.unchanged(account);
-    if (found && states.includes(found.state)) return restated(error, `${place(row.leg, row.legs)}${account} ${words}`, { account });
+    if (found && states.includes(found.state)) return restated(error, { cause: `${account} ${words}` }, { account });
   }
   return error;
 }
@@ -68,8 +68,8 @@ async function withLimit(error: BankError, past: PastAccounts, legs: readonly Tr
     const use = found && canGive(least(cap, found.available), found.velocity.filter((one) => hadBegun(one, past.row.time))).limitedBy;
     if (use !== undefined) {
       const payment = asPlainPayment({ ...past.row, from }, past.row.asked);
-      const message = `${error.message}; when the client looked afterwards, a velocity limit held money back: ${limitCause(payment, use)}`;
-      return restated(error, message, limitMetadata(payment, use));
+      const note = `when the client looked afterwards, a velocity limit held money back: ${limitCause(payment, use)}`;
+      return withNote(error, note, limitMetadata(payment, use));
     }
   }
   return error;
@@ -78,7 +78,7 @@ async function withLimit(error: BankError, past: PastAccounts, legs: readonly Tr
 /** Say what the targets would have taken. The row has only the amount that was offered to them. */
 async function withNeeded(error: BankError, past: PastAccounts, waterfall: readonly Transfer[]): Promise<BankError> {
   const parts = await partsOf(past, waterfall);
-  return parts ? refusalOf(asPlainPayment(past.row, sum(parts))) : error;
+  return parts ? asOnePayment(past, asPlainPayment(past.row, sum(parts))) : error;
 }
 
 /** Say what was used of a limit before the waterfall. The row also counts the waterfall's own earlier legs. */
@@ -90,7 +90,12 @@ async function withUseBefore(error: BankError, past: PastAccounts, waterfall: re
   const counted = parts.filter(({ amount, to }) => amount > 0n && (use.limit.direction === 'out' || to === row.to));
   const earlier = counted.filter(({ leg }) => leg < row.leg);
   const exceeded = { ...use, amount: use.amount - sum(earlier), count: use.count - BigInt(earlier.length) };
-  return refusalOf(asPlainPayment({ ...row, exceeded }, sum(counted)));
+  return asOnePayment(past, asPlainPayment({ ...row, exceeded }, sum(counted)));
+}
+
+/** Build the error again, as if `payment` had been sent in place of the refused waterfall. */
+function asOnePayment(past: PastAccounts, payment: Transfer): BankError {
+  return refusalOf(payment, [...past.earlier, payment]);
 }
 
 /** Add to the shortfall how far the source was below its floor. The row says only that nothing was available. */
@@ -128,7 +133,7 @@ async function fundsOf(past: PastAccounts, source: ReadAccount): Promise<bigint 
 function withFunds(error: BankError, from: string, funds: bigint): BankError {
   if (funds >= 0n) return error;
   const facts = { overdrawn: from, below_floor: String(-funds), shortfall: String(shortfallOf(error) - funds) };
-  return restated(error, `${error.message}; ${from} was ${-funds} below its floor, so it needed ${facts.shortfall} more`, facts);
+  return withNote(error, `${from} was ${-funds} below its floor, so it needed ${facts.shortfall} more`, facts);
 }
 
 function shortfallOf(error: BankError): bigint {

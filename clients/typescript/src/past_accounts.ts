@@ -30,7 +30,7 @@ export class PastAccounts {
   constructor(
     private readonly caller: Caller,
     readonly row: Transfer,
-    private readonly earlier: readonly Transfer[],
+    readonly earlier: readonly Transfer[],
     private readonly left: CallOptions,
   ) {
     this.#end = performance.now() + Math.min(left.timeoutMs ?? LOOK_MS_MAX, LOOK_MS_MAX);

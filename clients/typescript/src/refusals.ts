@@ -5,6 +5,33 @@ import type { Transfer } from './results.js';
 import type { LimitUse } from './velocity.js';
 
 const WITH_NEEDED: readonly string[] = ['INSUFFICIENT_FUNDS', 'INVALID_REVERSAL', 'CEILING_EXCEEDED', 'HOLD_EXCEEDED', 'ACCOUNT_EXPIRED'];
+/** What to change before the next try. Advice belongs here and never in `cause`, so that the message also asks for a new id. */
+const ADVICE: Readonly<Record<string, string>> = {
+  CURRENCY_MISMATCH: 'set currency to the code of both accounts',
+  UNKNOWN_CURRENCY: 'add it first',
+  TOO_MANY_HOLDS: 'capture or release some',
+  TOO_MANY_HOLD_PARTS: 'let the next one end the hold',
+  TOO_MANY_HOLD_EXTENSIONS: 'place a new hold',
+  PERIOD_CLOSED: 'use a later one',
+};
+/** The causes of these reasons say when the obstacle ends, which invites a retry. */
+const NAMING_A_TIME: readonly string[] = ['VELOCITY_EXCEEDED', 'PERIOD_NOT_OVER'];
+const ABOUT_ONE_HOLD: readonly string[] = ['HOLD_EXCEEDED', 'TOO_MANY_HOLD_PARTS', 'TOO_MANY_HOLD_EXTENSIONS'];
+const ABOUT_BALANCES: readonly string[] = ['INSUFFICIENT_FUNDS', 'CEILING_EXCEEDED', 'CHECK_FAILED'];
+const BOUNDING_SETTINGS: readonly string[] = ['floor', 'ceiling', 'state', 'spendUntil', 'velocity'];
+
+/** The parts of the message of a refusal. Code that learns more replaces a part, and never edits the finished text. */
+interface RefusalText {
+  readonly place: string;
+  /** Says that the figures are from between two legs. */
+  readonly moment: string;
+  readonly cause: string;
+  readonly advice: string;
+  /** How to try again. It follows any advice, because a used id returns its recorded refusal whatever was changed. */
+  readonly retry: string;
+}
+
+const TEXTS = new WeakMap<BankError, RefusalText>();
 const REFUSED_ROWS = new WeakMap<BankError, { row: Transfer; legs: readonly Transfer[] }>();
 
 /** The error of a row that did not take effect. If its transaction has several legs, it names the leg. Only `legs` tell what chain it is in. */
@@ -31,10 +58,52 @@ export function refusalOf(recorded: Transfer, legs: readonly Transfer[] = []): B
     ...(missing.length > 0 && { missing: missing.join(',') }),
     ...(leg > 0 && { leg: String(leg) }),
   };
-  const message = place(leg, row.legs) + cause(row);
-  const error = toError({ code: 'FAILED_PRECONDITION', reason, message, retryable: false, metadata }, undefined, row.status);
+  const text = {
+    place: place(leg, row.legs),
+    moment: isBetweenLegs(recorded, legs) ? 'after the earlier legs, ' : '',
+    cause: cause(row),
+    advice: ADVICE[reason] ?? '',
+    retry: `use a new id; only this refused ${to ? 'payment' : 'transaction'} needs one`,
+  };
+  const error = toError({ code: 'FAILED_PRECONDITION', reason, message: messageOf(reason, text), retryable: false, metadata }, undefined, row.status);
+  TEXTS.set(error, text);
   REFUSED_ROWS.set(error, { row: recorded, legs });
   return error;
+}
+
+function messageOf(reason: string, { place, moment, cause, advice, retry }: RefusalText): string {
+  const facts = place + moment + cause;
+  if (advice) return `${facts} (${advice}, and ${retry})`;
+  return NAMING_A_TIME.includes(reason) ? `${facts} (to try again, ${retry})` : facts;
+}
+
+/**
+ * Whether a figure of the refusal may include the effect of an earlier leg. The refusal has rolled that leg back, so no read of the account ever
+ * shows the figure. Without `legs`, any earlier leg may have had such an effect.
+ */
+function isBetweenLegs(row: Transfer, legs: readonly Transfer[]): boolean {
+  const { reason = '', exceeded } = row;
+  const chain = chainOf(row, legs).filter(({ leg }) => leg <= row.leg);
+  // These figures are totals of a whole chain, so the chain's own legs have not changed them.
+  const isTotal = reason === 'INSUFFICIENT_FUNDS' || row.leftOver > 0n;
+  const chainStart = chain[0]!.continues ? chain[0]!.leg - 1 : chain[0]!.leg; // `legs` may lack the chain's beginning.
+  const first = isTotal ? chainStart : row.leg;
+  let changesFigure: (earlier: Transfer) => boolean;
+  if (ABOUT_ONE_HOLD.includes(reason)) {
+    changesFigure = ({ txId, hold, namedHold }) => [txId, hold, namedHold].includes(row.hold);
+  } else if (reason === 'INVALID_REVERSAL') {
+    changesFigure = ({ txId, reverses }) => [txId, reverses].includes(row.reverses);
+  } else if (exceeded !== undefined) {
+    const side = exceeded.limit.direction === 'out' ? 'from' : 'to';
+    changesFigure = (earlier) => (earlier.to ? earlier[side] === row[side] : earlier.from === row[side] && 'velocity' in earlier.settings);
+  } else if (ABOUT_BALANCES.includes(reason) && row.available !== undefined) {
+    const accounts = new Set((isTotal ? chain : [row]).map(({ from, to }) => (reason === 'CEILING_EXCEEDED' ? to : from)));
+    changesFigure = ({ from, to, settings }) =>
+      to ? accounts.has(from) || accounts.has(to) : accounts.has(from) && BOUNDING_SETTINGS.some((name) => name in settings);
+  } else {
+    return false;
+  }
+  return legs.length === 0 ? first > 1 : legs.some((earlier) => earlier.leg < first && changesFigure(earlier));
 }
 
 /** The row whose refusal this error reports, if it does, with the legs of its transaction. */
@@ -60,10 +129,23 @@ export function asPlainPayment(row: Transfer, amount: bigint): Transfer {
   return { ...row, amount, upTo: false, continues: false, toCeiling: false, atMost: undefined };
 }
 
-/** A refusal of the same class, with another message and more metadata. */
-export function restated(error: BankError, message: string, facts: Record<string, string>): BankError {
+/** A refusal of the same class, with other parts in its message, and with more metadata. */
+export function restated(error: BankError, parts: Partial<RefusalText>, facts: Record<string, string>): BankError {
   const { code, reason, retryable, metadata } = error;
-  return new (error.constructor as typeof BankError)({ code, reason, message, retryable, metadata: { ...metadata, ...facts } });
+  const text = { ...textOf(error), ...parts };
+  const refusal = { code, reason, message: messageOf(reason, text), retryable, metadata: { ...metadata, ...facts } };
+  const changed = new (error.constructor as typeof BankError)(refusal);
+  TEXTS.set(changed, text);
+  return changed;
+}
+
+/** Like `restated`, with a sentence added to the cause. */
+export function withNote(error: BankError, note: string, facts: Record<string, string>): BankError {
+  return restated(error, { cause: `${textOf(error).cause}; ${note}` }, facts);
+}
+
+function textOf(error: BankError): RefusalText {
+  return TEXTS.get(error) ?? { place: '', moment: '', cause: error.message, advice: '', retry: 'use a new id' };
 }
 
 /** `leg` is the one of `legs` that differs, or 0. */
@@ -74,7 +156,7 @@ export function idConflict(txId: string, differs: readonly string[], leg = 0, le
   return toError({ code: 'ALREADY_EXISTS', reason: 'ID_CONFLICT', message, retryable: false, metadata });
 }
 
-export function place(leg: number, legs: number): string {
+function place(leg: number, legs: number): string {
   return leg === 0 ? '' : `leg ${leg} of ${legs}: `;
 }
 
@@ -111,8 +193,7 @@ export function limitCause(row: Transfer, { limit, amount, count, resetsAt }: Li
   const addsToHold = row.kind === 'extend' || (row.beyond > 0n && row.beyond < row.amount); // Then no count was tested.
   if (limit.count !== undefined && count >= limit.count && !addsToHold) used = payments;
   else if (limit.count !== undefined && amountFits) used = `${payments}, and each leg counts as one`;
-  const who = row.continues ? `with the earlier legs, ${account} would have` : `${account} had`;
-  return `${who} used ${used}; the limit starts again at ${resetsAt.toISOString().replace('.000', '')}`;
+  return `${account} had used ${used}; the limit starts again at ${resetsAt.toISOString().replace('.000', '')}`;
 }
 
 function unitOf({ currency }: Transfer): string {
@@ -147,7 +228,7 @@ function cause(row: Transfer): string {
     case 'ACCOUNT_CLOSED':
       return `${either} was closed`;
     case 'CURRENCY_MISMATCH':
-      return `${either} did not have the ${currency ? `currency ${currency}` : 'default currency (name the currency of both accounts)'}`;
+      return `${either} did not have the ${currency ? `currency ${currency}` : 'default currency'}`;
     case 'ACCOUNT_FROZEN':
       return `${from} allowed no debits, or ${to} no credits`;
     case 'ACCOUNT_EXPIRED':
@@ -165,7 +246,7 @@ function cause(row: Transfer): string {
     case 'TOO_MANY_LABELS':
       return `${from} would have had more than 16 labels, or more than 512 bytes of them`;
     case 'UNKNOWN_CURRENCY':
-      return `the bank did not have the currency ${currency} (add it first)`;
+      return `the bank did not have the currency ${currency}`;
     case 'CURRENCY_EXISTS':
       return `the bank had ${currency} already with other settings, or its default currency had another code`;
     case 'TOO_MANY_CURRENCIES':
@@ -175,13 +256,13 @@ function cause(row: Transfer): string {
     case 'HOLD_EXCEEDED':
       return `hold ${hold} had ${available} left, ${amount} needed ${unit}`;
     case 'TOO_MANY_HOLDS':
-      return 'the bank had its limit of 1000000 open holds, or 900000 of which this caller had 1000 or more (capture or release some)';
+      return 'the bank had its limit of 1000000 open holds, or 900000 of which this caller had 1000 or more';
     case 'TOO_MANY_HOLD_PARTS':
-      return `hold ${hold} had 100 partial captures and releases already, which is the limit (the next one must end it)`;
+      return `hold ${hold} had 100 partial captures and releases already, which is the limit`;
     case 'TOO_MANY_HOLD_EXTENSIONS':
-      return `hold ${hold} had 100 extensions already, which is the limit (place a new one)`;
+      return `hold ${hold} had 100 extensions already, which is the limit`;
     case 'PERIOD_CLOSED':
-      return `the value date ${row.valueDate} was in a closed period (use a later one, and a new id)`;
+      return `the value date ${row.valueDate} was in a closed period`;
     case 'PERIOD_NOT_OVER':
       return `${settings.lastDay} had not ended in every time zone (it has at 12:00 UTC of the next day)`;
     default:

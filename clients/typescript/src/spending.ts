@@ -14,7 +14,7 @@ import type { Hold } from './holds.js';
 import { legs, NO_END, SPEND_FIELDS, type HoldName, type Leg, type Notes, type ReserveFields, type SpendFields, type WaterfallFields } from './legs.js';
 import type { CallOptions } from './options.js';
 import { LedgerService, ListAccountsRequestSchema, ListCurrenciesRequestSchema, type Account as AccountMessage } from './pb/bankd/pb/ledger_pb.js';
-import { restated } from './refusals.js';
+import { restated, withNote } from './refusals.js';
 import { LEGS_MAX, type Transaction, type TransactionRequest } from './transactions.js';
 import { canGive, type LimitUse } from './velocity.js';
 
@@ -129,9 +129,10 @@ export function withLeftOut(error: unknown, named: readonly string[], usable: re
   if (!(error instanceof InsufficientFundsError) || named.length < SOURCES_USUAL_MAX) return error;
   const sent = new Set(named);
   const leftOut = usable.filter(({ id, available, velocity }) => !sent.has(id) && canGive(available, velocity).amount !== 0n).length;
-  const advice = `send it with a new id, or in parts: one payment can take from at most ${LEGS_MAX} accounts`;
-  const message = `${error.message}; the payment named ${named.length} accounts, and left out ${leftOut} more that have money (${advice})`;
-  return leftOut === 0 ? error : restated(error, message, { sources_left_out: String(leftOut) });
+  if (leftOut === 0) return error;
+  const why = `because one payment can take from at most ${LEGS_MAX} accounts`;
+  const noted = withNote(error, `the payment named ${named.length} accounts, and left out ${leftOut} more that have money, ${why}`, {});
+  return restated(noted, { advice: 'send it again, whole or in parts' }, { sources_left_out: String(leftOut) });
 }
 
 /** If the only source was closed, return an error that is a lack of funds, too. A closed target is no such case. */

@@ -108,7 +108,7 @@ test('a refusal by a limit names the account, the limit, its use and its end', a
   for (const error of [await bank.transfer(more).catch(caught), (await bank.transferMany([more]))[0]!.error, await bank.hold(more).catch(caught)]) {
     assert.ok(error instanceof VelocityExceededError);
     assert.deepEqual([error.account, error.exceeded], ['teen', use]);
-    assert.match(error.message, /^teen had used 30 of its incoming limit of 50 a month, 30 needed \(minor units\); the limit starts again at .*T23:00:00Z$/);
+    assert.match(error.message, /^teen had used 30 of its incoming limit of 50 a month, 30 needed \(minor units\); the limit starts again at .*T23:00:00Z \(to try again, use a new id; only this refused payment needs one\)$/);
   }
 });
 

@@ -276,7 +276,7 @@ test('the figures of a refusal are true', async () => {
   await bank.updateAccount(from, { velocity: [{ direction: 'out', period: 'month', amount: 50n }] });
   await assert.rejects(bank.spend({ from: [{ account: from, atMost: 6n }, 't:empty'], to, amount: 60n }), { shortfall: 54n, exceeded: undefined });
   await assert.rejects(bank.waterfall({ from, to: debts, amount: 60n, txId: 't-fast' }), { message: /t:ann had used 0 of .*, 60 needed/ });
-  assert.match((await bank.getTransaction('t-fast'))!.error!.message, /with the earlier legs, t:ann would have used 40 of .*, up to 60 needed/);
+  assert.match((await bank.getTransaction('t-fast'))!.error!.message, /after the earlier legs, t:ann had used 40 of .*, up to 60 needed/);
 
   await bank.transfer({ from: 't:empty', to, amount: 30n, force: true });
   await assert.rejects(bank.transfer({ from: 't:empty', to, amount: 10n }), { available: 0n, shortfall: 40n });

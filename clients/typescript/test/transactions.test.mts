@@ -15,7 +15,9 @@ import {
   NotATransferError,
   TransferNotFoundError,
   type Leg,
+  type Transfer,
 } from 'bank-cluster';
+import { refusalOf } from '../dist/refusals.js';
 import { FakeGateway } from './fake_gateway.mjs';
 
 const bank = new BankClient(process.env['BANK_GATEWAY']!, { timeoutMs: 60_000 });
@@ -201,4 +203,53 @@ test('a history is searched by a prefix, labels and amounts', async () => {
   assert.deepEqual(await amounts({ prefix: 'eva:', pageToken }), [20n]);
   await assert.rejects(amounts({ prefix: 'eva', pageToken }), { reason: 'PAGE_TOKEN_INVALID' });
   for (const wrong of [{ amountMin: 5 }, { prefix: undefined }]) await assert.rejects(amounts(wrong), TypeError);
+});
+
+test('a recorded refusal that gives advice asks for a new id', async () => {
+  const setUp = (txId: string) => bank.submit({ txId, legs: [legs.open('cards', { currency: 'CHF' })] });
+  const message = 'the bank did not have the currency CHF (add it first, and use a new id; only this refused transaction needs one)';
+  await assert.rejects(setUp('set-up'), { message });
+  await bank.addCurrency('CHF', { exponent: 2 });
+  await assert.rejects(setUp('set-up'), { message });
+  await setUp('set-up-2');
+
+  const [row] = (await bank.getTransaction('set-up'))!.legs;
+  const advising = ['CURRENCY_MISMATCH', 'UNKNOWN_CURRENCY', 'TOO_MANY_HOLDS', 'TOO_MANY_HOLD_PARTS', 'TOO_MANY_HOLD_EXTENSIONS', 'PERIOD_CLOSED'];
+  for (const reason of [...advising, 'VELOCITY_EXCEEDED', 'PERIOD_NOT_OVER']) {
+    assert.match(refusalOf({ ...row!, to: 'bob', reason } as Transfer).message, /use a new id; only this refused payment needs one\)$/, reason);
+  }
+});
+
+test('a figure says whether earlier legs have changed it', async () => {
+  const move = (from: string, to: string, amount: bigint, more = {}) => legs.transfer({ from: `f:${from}`, to: `f:${to}`, amount, ...more });
+  const daily = { velocity: [{ direction: 'out', period: 'day', amount: 10n }] } as const;
+  const accounts = [legs.open('f:ext', { floor: NO_FLOOR }), legs.open('f:camp'), legs.open('f:ann', { ceiling: 10n }), legs.open('f:fees')];
+  await bank.submit({ legs: [...accounts, legs.open('f:slow', { floor: NO_FLOOR, ...daily })] });
+  await bank.submit({ txId: 'f-gift', legs: [move('ext', 'camp', 42n)] });
+  await bank.submit({ txId: 'f-hold', legs: [legs.hold({ from: 'f:ext', to: 'f:fees', amount: 10n })] });
+  const capture = (amount: bigint) => legs.capture({ id: 'f-hold', from: 'f:ext', to: 'f:fees' }, { amount, final: false });
+  const back = (amount: bigint) => move('camp', 'ext', amount, { reverses: 'f-gift' });
+  const [topUp, other, AFTER] = [move('ext', 'camp', 8n), move('ext', 'fees', 1n), 'after the earlier legs, '];
+  const cases: [Leg[], string][] = [
+    [[topUp, move('camp', 'fees', 60n)], `${AFTER}f:camp had 50, 60 needed`],
+    [[legs.update('f:camp', { floor: -8n }), move('camp', 'fees', 60n)], `${AFTER}f:camp had 50, 60 needed`],
+    [[other, move('camp', 'fees', 60n)], 'f:camp had 42, 60 needed'],
+    [[legs.check('f:camp', { balanceMin: 0n }), move('camp', 'fees', 60n)], 'f:camp had 42, 60 needed'],
+    [[move('camp', 'ext', 60n, { upTo: true }), move('fees', 'ext', 60n, { continues: true })], 'the sources could give 42 in all'],
+    [[other, move('camp', 'fees', 60n, { toCeiling: true })], 'f:camp had 42, 60 needed'],
+    [[move('ext', 'ann', 8n), move('camp', 'ann', 5n)], `${AFTER}f:ann had room for 2`],
+    [[topUp, move('camp', 'ann', 11n)], 'f:ann had room for 10'],
+    [[topUp, legs.check('f:camp', { balanceMax: 45n })], `${AFTER}the check of f:camp found 50`],
+    [[move('slow', 'fees', 8n), move('slow', 'camp', 5n)], `${AFTER}f:slow had used 8`],
+    [[move('ext', 'slow', 8n), move('slow', 'camp', 11n)], 'f:slow had used 0'],
+    [[back(40n), back(3n)], `${AFTER}of transfer f-gift, 2 was left`],
+    [[topUp, back(43n)], 'of transfer f-gift, 42 was left'],
+    [[capture(4n), capture(7n)], `${AFTER}hold f-hold had 6 left`],
+    [[other, capture(11n)], 'hold f-hold had 10 left'],
+  ];
+  for (const [number, [steps, words]] of cases.entries()) {
+    const txId = `figure-${number}`;
+    await assert.rejects(bank.submit({ txId, legs: steps }), { message: new RegExp(`^leg 2 of 2: ${words}`) });
+    assert.equal((await bank.getTransaction(txId))!.error!.message.includes(AFTER), words.includes(AFTER), words);
+  }
 });
