@@ -22,7 +22,7 @@ from bankd.client.results import Account, AccountsPage, Balance
 from bankd.client.rules.rows import RunningSums
 from bankd.client.sending.explanations import add_note
 from bankd.client.sending.writes import send_many, send_opening
-from bankd.client.toolkit.answers import NOT_SENT, warn_of_wildcard
+from bankd.client.toolkit.answers import NOT_SENT, initial_balance_not_allowed, warn_of_wildcard
 from bankd.client.toolkit.argument_types import IntLike, TextLike, TimeLike
 from bankd.client.toolkit.arguments import either, flag, moment, money, one_of, page_start, start_of_day, whole
 from bankd.client.toolkit.periods import time_zone
@@ -37,10 +37,7 @@ from bankd.errors import (
     AccountNotEmpty,
     AccountTaken,
     BankError,
-    Code,
     IdConflict,
-    InvalidArgument,
-    Refusal,
     Unavailable,
 )
 from bankd.types import (
@@ -103,11 +100,7 @@ class AccountOperations(Client, Protocol):
             request = AccountRequest(account, initial_balance, id_or_new(self, tx_id))
             return await send_opening(self, request, timeout_s)
         if money("initial_balance", initial_balance):
-            message = (
-                "an account with a currency or settings begins with the balance 0 (leave out initial_balance, and "
-                "transfer the money from an account with floor=NO_FLOOR)"
-            )
-            raise InvalidArgument(Refusal(Code.INVALID_ARGUMENT, "INITIAL_BALANCE_NOT_ALLOWED", message))
+            raise initial_balance_not_allowed("floor=NO_FLOOR")
         done = await TransactionOperations.try_submit(self, [leg], tx_id=tx_id, timeout_s=timeout_s)
         return _opened(done, leg.values.get("spend_until"))
 

@@ -341,7 +341,7 @@ def capture(
         if amount is None and beyond_hold:
             raise ValueError("beyond_hold needs an amount: without one, a capture takes only what is held")
         if amount is None and not final:
-            raise ValueError("final=False needs an amount: a capture of all that is held leaves nothing to keep open")
+            raise ValueError("a capture that is not final needs an amount: without one, nothing is left to keep open")
     return _hold_leg(_CAPTURE, hold, amount, source, target, currency, values)
 
 

@@ -278,7 +278,7 @@ def limited(*limits):
         (lambda bank: bank.submit([legs.capture("h", 0, **H)]), errors.InvalidArgument, "amount must be 1 or more"),
         (lambda bank: bank.submit([legs.release("h", 0, **H)]), errors.InvalidArgument, "amount must be 1 or more"),
         (lambda _: legs.capture("h", False, **H), TypeError, "amount must be an int of minor units, not bool"),
-        (lambda _: legs.capture("h", final=False, **H), ValueError, "final=False needs an amount"),
+        (lambda _: legs.capture("h", final=False, **H), ValueError, "is not final needs an amount"),
         (lambda _: legs.capture("h", 1, final="no", **H), TypeError, "final must be True or False"),
         (lambda _: legs.capture("h", 1), ValueError, "needs its source and its target"),
         (lambda bank: bank.capture(None), TypeError, "the id of a hold must be str"),

@@ -107,7 +107,7 @@ def facts_in(line):
     line = re.sub("py/|js/", "", line)
     if not re.match("[A-Z_]* ", line):
         return line
-    facts = r"^\w+|also refunds [^;)]+|works is \d+|(?:legs of|cost of|may also be|single legs:|that takes) [^,;)]+"
+    facts = r"^\w+|; then [^;)]+|no call is advised|only \d+ minor units|would also pay [^,]+|only you know \w+ \w+"
     return tuple(re.findall(facts, line))
 
 

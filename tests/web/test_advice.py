@@ -42,7 +42,7 @@ def api():
         ({"original": "order", "amount": 5_00, "payer": {"prefix": "an"}}, 5_00),
         ({"original": "order", "payer": "ann"}, 30_00),
         ({"original": "picnic", "amount": 5_00, "payer": "ann"}, 5_00),
-        ({"original": "lunch", "account": "shop"}, 6_00),
+        ({"original": "lunch", "payer": "ann"}, 6_00),
     ],
 )
 def test_advised_body_refunds_the_payer(api, route, body, refunded):
@@ -57,8 +57,8 @@ def test_advised_body_refunds_the_payer(api, route, body, refunded):
 @pytest.mark.parametrize(
     ("route", "body", "words"),
     [
-        ("reversals", {"original": "picnic", "amount": 1}, 'as "payer" the account'),
-        ("reversals", {"original": "order#1", "amount": 1, "payer": "ann"}, "/v1/releases"),
+        ("reversals", {"original": "picnic", "amount": 1}, 'send it as "payer"'),
+        ("reversals", {"original": "order#1", "amount": 1, "payer": "ann"}, "a hold is released"),
         ("transfers", {"source": "kai", "target": "yui", "amount": 1}, 'set currency to "JPY", and use a new id'),
         (
             "transfers",
@@ -66,9 +66,13 @@ def test_advised_body_refunds_the_payer(api, route, body, refunded):
             "leave out currency, and use a new id",
         ),
         ("accounts", {"account": "eve", "currency": "JPY", "initial_balance": 1}, '"floor": "none"'),
-        ("accounts", {"account": "eve", "velocity": [{"direction": "out", "period": "day"}]}, '"velocity": []'),
+        (
+            "accounts",
+            {"account": "eve", "velocity": [{"direction": "out", "period": "day"}]},
+            "an empty list as velocity",
+        ),
         ("transactions", {"legs": [{"kind": "update", "account": "ann"}]}, 'send "none"'),
-        ("captures", {"hold": "held", "final": False}, '"final": false'),
+        ("captures", {"hold": "held", "final": False}, "a capture that is not final"),
     ],
 )
 def test_advice_names_json_fields(api, route, body, words):
@@ -101,10 +105,16 @@ def test_advice_for_a_query_does_not_name_none(api):
     assert (status, "without it the page begins now" in problem["detail"]) == (422, True), problem
 
 
-def test_advice_names_the_fields_to_keep_and_the_preview_once(api):
+def test_advice_names_the_fields_to_keep_or_else_the_preview(api):
     body = {"original": "picnic", "amount": 5_00, "force": True, "value_date": "2026-11-30"}
-    detail = api.post("reversals", "key", body)[1]["detail"]
-    assert [detail.count(words) for words in ('"force"', '"value_date"', "/v1/refund-plans")] == [1, 1, 1], detail
+    for payer, counts in ({}, [0, 0, 1]), ({"payer": "ann"}, [1, 1, 0]):
+        detail = api.post("reversals", "key", body | payer)[1]["detail"]
+        assert [detail.count(words) for words in ('"force"', '"value_date"', "/v1/refund-plans")] == counts, detail
+
+
+@pytest.mark.parametrize("text", ["docs: final=False needs review", "with floor=NO_FLOOR", "row 0: x"])
+def test_error_quotes_the_callers_text_as_it_was_sent(api, text):
+    assert text in api.call("GET", "accounts", params={"id": text})[1]["detail"]
 
 
 def test_advised_label_is_merged_with_those_of_the_caller(api):

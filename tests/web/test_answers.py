@@ -269,7 +269,7 @@ def test_a_refund_plan_needs_the_permissions_of_a_dry_run_and_shows_a_tenant_onl
         assert plan(acme, original="lunch#1")[0] == 404
         assert plan(acme, amount=6, payer="pupil", tx_id="not-acme")[0] == 403
         refused, part = plan(acme), plan(acme, amount=6, payer="pupil")
-        assert (refused[0], "the largest amount that works is 6" in json.dumps(refused)) == (403, True)
+        assert (refused[0], "no call is advised" in json.dumps(refused)) == (403, True)
         assert (part[1], "secret" in json.dumps([refused, part])) == ({"pupil": "6", "acme:canteen": "-6"}, False)
         assert (
             api.post("reversals", "acme-r", {"original": "lunch", "amount": 6, "payer": "pupil"}, token=acme)[0] == 201

@@ -440,7 +440,7 @@ def test_an_update_must_name_a_setting(unchanged, body):
     status, answer = unchanged.call("PATCH", "accounts/ann", "k", json=body)
     assert (status, answer["detail"]) == (
         422,
-        "an update must name floor, ceiling, state, labels, velocity or spend_until",
+        'an update must name floor, ceiling, state, labels, velocity or spend_until (to remove a bound, send "none")',
     )
 
 

@@ -19,8 +19,8 @@ from bankd.base.text.units import format_money
 from bankd.client import BalanceChange, Prefix, RefundPlan, Transfer
 from bankd.client.rules.refunds.advice import Adviser, select_or_advise
 from bankd.client.rules.refunds.selection import Refund
-from bankd.client.rules.rows import has_all_legs, hidden_waterfall_note
-from bankd.client.rules.totals import Sum, has_moved, is_charge
+from bankd.client.rules.rows import hidden_waterfall_note
+from bankd.client.rules.totals import has_moved
 from bankd.errors import InvalidArgument, InvalidReversal, NotAllowed
 
 HEAD: Final = (Column("dry_run", YES_NO), Column("repeated", YES_NO), Column("denied", YES_NO))
@@ -33,12 +33,13 @@ class FlagAdviser(Adviser):
     From the base class, `original` is the transaction to refund, and `given` is the refund that the user asked for.
     """
 
+    preview = "--dry-run"
+    reminder = ""  # An edited command line keeps the other arguments anyway.
+
     def call(self, refund: Refund) -> str:
         """Say which flags to add to the command in order to request `refund`."""
         before = self._flags(self.given)
-        added = " ".join(flag for flag in self._flags(refund) if flag not in before)
-        needs_payer = refund.amount is not None and refund.payer is None
-        return f"add {added}{', and --payer with the account that gets the amount' if needs_payer else ''}"
+        return f"add {' '.join(flag for flag in self._flags(refund) if flag not in before)}"
 
     def call_for_leg(self, leg: Transfer, amount: int, labels: Mapping[str, str]) -> str:
         """Say how to change the command so that it refunds `amount` of one leg."""
@@ -52,19 +53,15 @@ class FlagAdviser(Adviser):
             steps.append(f"leave out {' '.join(dict.fromkeys(unwanted))}")
         return ", and ".join(steps)
 
-    def money(self, amount: int, unit: Sum | Transfer) -> str:
+    def name_payer(self, refund: Refund) -> str:
+        return "name it with --payer"
+
+    def money(self, amount: int, unit: Transfer) -> str:
         return format_money(amount, unit.exponent, unit.currency)
-
-    def reminder(self) -> str:
-        """Add no reminder to keep the other arguments, because an edited command line keeps them anyway."""
-        return ""
-
-    def preview(self) -> str:
-        return "--dry-run"
 
     def _flags(self, refund: Refund) -> list[str]:
         """Return the flags that request `refund`, each with its value, as in ["--amount 12.50", "--pro-rata"]."""
-        amount = refund.amount and format_money(refund.amount, self._unit(refund).exponent)
+        amount = refund.amount and format_money(refund.amount, self.unit(refund).exponent)
         values = [("amount", amount), ("account", refund.account), ("prefix", refund.prefix)]
         if refund.currency is not None:
             values.append(("currency", refund.currency or "default"))
@@ -78,28 +75,7 @@ class FlagAdviser(Adviser):
     def missing_amount(self) -> CommandFailed:
         """Return the usage error for --payer, --payer-prefix or --pro-rata without --amount."""
         payer = "--payer-prefix" if isinstance(self.given.payer, Prefix) else "--payer"
-        advice = self.on_missing_amount(self.given)
-        return usage(f"{payer if self.given.payer else '--pro-rata'} needs --amount", advice)
-
-    def _on_several_targets(self) -> str:
-        """Advise on an --amount that does not say which of several payees pays it back.
-
-        If the legs have currencies with different decimals, such as USD and JPY, only --payer says how to read the
-        amount. Without it, the advice names no amounts.
-        """
-        paid = [*filter(has_moved, self.original.legs)]
-        is_unit_unknown = self.given.payer is None and len({leg.exponent for leg in paid}) > 1
-        allows_pro_rata = has_all_legs(self.original) and any(
-            is_charge(leg) and leg.reversed < leg.amount for leg in paid
-        )
-        if is_unit_unknown and allows_pro_rata:
-            return (
-                f"to let each leg return its share, {self.call(attrs.evolve(self.given, pro_rata=True))} in its own "
-                "currency; that can take back an earlier refund of a single leg, and also refunds any other payers, "
-                f"so try it with {self.preview()} first"
-            )
-        advice, _metadata = self.on_call(self.given)
-        return advice
+        return usage(f"{payer if self.given.payer else '--pro-rata'} needs --amount", self.advice(self.given))
 
     @contextmanager
     def rewording(self) -> Iterator[None]:
@@ -112,14 +88,14 @@ class FlagAdviser(Adviser):
             if was_sent(error) or not error.left:
                 raise
             whose = " and ".join(filter(None, [refund.party.name, "this payer" if refund.payer else ""]))
-            message = f"only {self._amount(error.left, refund)} of transaction {tx_id} is left to reverse"
+            message = f"only {self.money(error.left, self.unit(refund))} of transaction {tx_id} is left to reverse"
             message += f" for {whose}" if whose else ""
             raise CommandFailed(attrs.evolve(failure_of(error), message=message, hint="nothing was sent")) from None
         except (InvalidArgument, NotAllowed) as error:
             if error.reason == "SEVERAL_TARGETS":
                 message = f"transaction {tx_id} paid several accounts, and --amount does not say which one pays back"
                 note = hidden_waterfall_note(filter(has_moved, self.original.legs))
-                raise usage(message + note, self._on_several_targets()) from None
+                raise usage(message + note, self.advice(refund)) from None
             if error.reason != "NOT_A_TRANSACTION":
                 # If the error came from selecting the legs, this raises it again, with advice that names flags.
                 select_or_advise(self)

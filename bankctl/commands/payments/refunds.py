@@ -161,13 +161,13 @@ def _currency_of_amount(
 
 
 def _first_payment(original: str, found: Transaction, refund: Refund) -> Transfer:
-    """Return the leg whose currency --amount is in: the payers' first charge, or else the first leg that moved money.
+    """Return the leg whose currency --amount is in: the payers' first charge, or else any charge or other payment.
 
     The first is enough, because the client refuses the refund if the amount could be in several currencies.
     """
     payers = refund.payers_in(found)
     charges = [*filter(is_charge, found.legs)]
-    paid = paid_by(payers, charges) or [*filter(has_moved, found.legs)]
+    paid = paid_by(payers, charges) or charges or [*filter(has_moved, found.legs)]
     if not paid or original != found.tx_id:
         hint = f"see: {shell_command('bankctl status', found.tx_id)}"
         raise usage(f"{original} moved no money, and --amount is for a transfer", hint)
@@ -186,9 +186,7 @@ def _warn_of_refunds(context: CommandContext, recorded: Transaction) -> None:
     if not any(leg.reverses and has_moved(leg) for leg in recorded.legs):
         return
     if any(map(is_charge, recorded.legs)):
-        advice = (
-            "to refund what it charged, give --amount, --payer and --pro-rata with a new id, and try --dry-run first"
-        )
+        advice = "to see how its charge can be refunded, add only --payer, which moves no money without --amount"
     else:
         advice = "to charge the money again, make a new payment"
     context.printer.warn(f"{recorded.tx_id} includes a refund, which cannot be reversed ({advice})")

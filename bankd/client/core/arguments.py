@@ -119,7 +119,7 @@ def _limit(given: object) -> Limit:
     amount = None if given.amount is None else money("the amount of a limit", given.amount)
     count = None if given.count is None else whole("the count of a limit", given.count)
     if amount is None and count is None:
-        raise ValueError("a limit needs an amount, a count or both (to remove all limits, pass velocity=[])")
+        raise ValueError("a limit needs an amount, a count or both (an empty list as velocity removes all limits)")
     for name, figure in (("amount", amount), ("count", count)):
         if figure is not None and not 0 <= figure <= BALANCE_MAX:
             raise ValueError(f"the {name} of a limit must be 0 to {BALANCE_MAX}")

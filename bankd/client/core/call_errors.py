@@ -16,6 +16,7 @@ from typing import Final
 import attrs
 
 from bankd.client.core.retry_state import RetryState
+from bankd.client.toolkit.answers import without_row_number
 from bankd.errors import BankError, Code, DeadlineExceeded, OutcomeUnknown, Refusal, Unavailable
 from bankd.values.backup_tickets import BACKUP_CAUSE_KEY
 from bankd.wire.hello import PROGRAM_TOO_OLD
@@ -68,7 +69,7 @@ def error_for_write(error: BankError, idempotency_key: str) -> BankError:
 
 def with_row_number(error: BankError, row: int) -> BankError:
     """Return the error with `row`, the position of the write in a bulk call. It replaces any earlier row number."""
-    message = error.refusal.message.removeprefix(f"row {error.metadata.get('row')}: ")
+    message = without_row_number(error.refusal)
     metadata = {**error.metadata, "row": str(row)}
     return to_error(attrs.evolve(error.refusal, message=f"row {row}: {message}", metadata=metadata))
 

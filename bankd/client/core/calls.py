@@ -325,7 +325,7 @@ def list_changes(
 ) -> ClientCall[ChangesPage]:
     """Build the call. If `after` is None, it begins now. The node waits up to `wait_s` seconds for a change."""
     if after == "":
-        raise ValueError("after is empty: 0 is the beginning of the bank, and None is now")
+        raise ValueError("after is empty: 0 is the beginning of the bank, and without it the page begins now")
     if after is None:
         position = ""
     elif isinstance(after, str):

@@ -63,8 +63,7 @@ _ADVICE: Final[Mapping[Reason, str]] = {
     Reason.PERIOD_CLOSED: "use a later one",
 }
 _REFUND_ONLY_THE_CHARGE: Final = (
-    "if a payment both refunded and charged, refund the charge with amount, payer and pro_rata, "
-    "which also refunds any other payers"
+    'if a payment both refunded and charged, refund the charge as "Refund a payment" in docs/guide/transactions.md says'
 )
 # The causes of these reasons say when the obstacle ends.
 _NAMING_A_TIME: Final = (Reason.VELOCITY_EXCEEDED, Reason.PERIOD_NOT_OVER)

@@ -80,7 +80,8 @@ async def id_to_refund(
         return original_id
     # If `tx_id` is already recorded, no money can move. Let the retry through, so that it gets the recorded outcome.
     if tx_id is None or await _find_transaction(lookups, text("tx_id", tx_id)) is None:
-        raise advice.part_of_payment(whole, party, refund)
+        reservation = await _settled_reservation(lookups, Part(whole))
+        raise advice.part_of_payment(advice.Adviser(whole, refund, reservation), party)
     return original_id
 
 
@@ -90,7 +91,7 @@ async def _missing_amount_with_advice(lookups: Lookups, original: str, refund: R
         whole = await lookups.transaction(original)
         refund = await _resolve_currency(lookups, refund)
         if whole.tx_id == original:  # Otherwise `original` is the id of one leg.
-            return refund.missing_amount(advice.Adviser(whole, refund).on_missing_amount(refund))
+            return refund.missing_amount(advice.Adviser(whole, refund).advice(refund))
     return refund.missing_amount()
 
 
@@ -116,7 +117,7 @@ async def reversing_legs(
 ) -> tuple[list[Leg], Mapping[str, TextLike] | None]:
     """Return the legs of a refund, and its labels. This only reads."""
     # If `original` is the id of one leg, the error has this hint, with the transaction's id in place of {}.
-    hint = "reverse {} as a whole, or use reverse for a leg that moved money, and release for a hold"
+    hint = "this call is for the whole of {}; a single leg is reversed by its id and an amount, and a hold is released"
     whole = await whole_transaction(lookups, original, hint)
     refund = await _resolve_currency(lookups, refund)
     part = advice.select_or_advise(advice.Adviser(whole, refund))
@@ -161,10 +162,14 @@ async def _plan_amounts(lookups: Lookups, part: Part, refund: Refund, sent: Tran
     elif not refund.pro_rata:
         if needs_pro_rata(part, refund):
             raise advice.several_targets(part, advice.Adviser(part.original, refund))
-        # If the payment settled a reservation, the refund needs the order of the reservation's sources.
-        if hold_id := reversals.settled_hold(part):
-            reservation = await _find_transaction(lookups, hold_id)
+        reservation = await _settled_reservation(lookups, part)
     return reversals.plan_reversal(part, refund, sent, reservation)
+
+
+async def _settled_reservation(lookups: Lookups, part: Part) -> Transaction | None:
+    """Return the reservation that a payment has settled, if a refund needs the order of its sources."""
+    hold_id = reversals.settled_hold(part)
+    return await _find_transaction(lookups, hold_id) if hold_id else None
 
 
 async def _find_transaction(lookups: Lookups, tx_id: str) -> Transaction | None:

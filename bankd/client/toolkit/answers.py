@@ -10,7 +10,7 @@ from typing import Final
 
 from bankd.base.text.times import rfc3339
 from bankd.core.velocity import LimitUse
-from bankd.errors import BankError, Code, Refusal
+from bankd.errors import BankError, Code, InvalidArgument, Refusal
 from bankd.types import AtLeast, Bounded, ReadMode
 from bankd.values.json_result import Json
 
@@ -31,6 +31,20 @@ def read_name(mode: ReadMode) -> str:
             return "at-least"
         case _:
             return type(mode).__name__.lower()
+
+
+def without_row_number(refusal: Refusal) -> str:
+    """Return the message of an error about one row of a bulk call, without the "row 3: " that it may begin with."""
+    return refusal.message.removeprefix(f"row {refusal.metadata.get('row')}: ")
+
+
+def initial_balance_not_allowed(no_floor: str) -> InvalidArgument:
+    """Return the error for an opening with settings and a balance. `no_floor` is how the caller writes NO_FLOOR."""
+    message = (
+        "an account with a currency or settings begins with the balance 0 (leave out initial_balance, and "
+        f"transfer the money from an account with {no_floor})"
+    )
+    return InvalidArgument(Refusal(Code.INVALID_ARGUMENT, "INITIAL_BALANCE_NOT_ALLOWED", message))
 
 
 def warn_of_truth(what: str, instead: str, stacklevel: int = 3) -> None:

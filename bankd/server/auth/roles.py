@@ -234,8 +234,8 @@ def _missing_account(rights: Rights, leg: Leg) -> str:
         return ""
     if "reverses" in leg.values:
         return (
-            f"the account {leg.source!r} (ask its owner for this refund, or reverse only legs that paid your accounts, "
-            "less the refunded share of any cashback)"
+            f"the account {leg.source!r} (ask its owner for this refund, "
+            'and see "Refund a payment" in docs/guide/transactions.md)'
         )
     has_settings = "account_labels" in leg.values or not _MANAGER_FIELDS.isdisjoint(leg.values)
     # A caller that has `@opening` may open any account, but may not configure an account that is not its own.
@@ -254,7 +254,7 @@ def _missing_target(rights: Rights, leg: Leg) -> str:
         return ""
     return (
         f"the account {leg.target!r}, because a final capture of an amount releases the rest of the hold "
-        "(its source may capture the rest, or an amount with keep_open)"
+        "(its source may capture the rest, or an amount while the hold stays open)"
     )
 
 

@@ -17,6 +17,7 @@ from bankd.books.reading import read_balance_sheet, read_income_statement
 from bankd.client import NEVER, AtMost, BankClient, Leg, Limit, Prefix, Transaction, TransactionRequest, legs
 from bankd.client.rules.rows import header_of
 from bankd.client.rules.totals import add_up
+from bankd.client.toolkit.answers import initial_balance_not_allowed, without_row_number
 from bankd.client.toolkit.reads import plan_reverse
 from bankd.errors import (
     BankError,
@@ -137,11 +138,20 @@ def _with_sources(given: Mapping[str, Any]) -> dict[str, Any]:
 def _leg(number: int, given: Mapping[str, Any]) -> Leg:
     """Build a leg with the function in `legs` that its `kind` names. `number` counts from 1, and is for errors."""
     try:
+        if given.get("kind") == "update":
+            _check_update(given)
         arguments = _arguments(given)
         make: Callable[..., Leg] = getattr(legs, arguments.pop("kind", "transfer"))
         return make(**arguments)
     except ValueError as error:
         raise ValueError(f"leg {number}: {error}") from None
+
+
+def _check_update(given: Mapping[str, Any]) -> None:
+    """Refuse an update without a setting. The client's own message would speak of Python's None and NO_FLOOR."""
+    if not given.get("labels") and given.keys().isdisjoint({"floor", "ceiling", "state", "velocity", "spend_until"}):
+        settings = "floor, ceiling, state, labels, velocity or spend_until"
+        raise ValueError(f'an update must name {settings} (to remove a bound, send "none")')
 
 
 def _with_legs(given: Mapping[str, Any]) -> dict[str, Any]:
@@ -182,7 +192,12 @@ async def create_account(bank: BankClient, given: bodies.NewAccount, key: str) -
     An opening without a currency or settings is not recorded as a transaction. Its key can only conflict with the keys
     of other openings of this kind, and you cannot look it up as a transaction.
     """
-    return await bank.create_account(**_arguments(given), tx_id=key)
+    try:
+        return await bank.create_account(**_arguments(given), tx_id=key)
+    except InvalidArgument as error:
+        if error.reason != "INITIAL_BALANCE_NOT_ALLOWED":
+            raise
+        raise initial_balance_not_allowed('"floor": "none"') from None
 
 
 @_operation("GET /v1/accounts", answers.AccountsPage)
@@ -206,8 +221,7 @@ async def update_account(bank: BankClient, given: bodies.AccountUpdate, key: str
 
     Settings that are not named stay as they are.
     """
-    if given in ({}, {"labels": {}}):  # The client's message would speak of Python's None and NO_FLOOR.
-        raise ValueError("an update must name floor, ceiling, state, labels, velocity or spend_until")
+    _check_update(given)
     return await bank.update_account(id, **_arguments(given), tx_id=key)
 
 
@@ -306,8 +320,10 @@ async def dry_run(bank: BankClient, given: bodies.NewDryRun) -> Json:
     try:
         run = await bank.dry_run(requests)
     except InvalidArgument as error:
-        row = int(error.metadata.get("row", 0))  # The client counts from 0, and the messages of the API from 1.
-        message = str(error).replace(f"row {row}:", f"transaction {row + 1}:", 1)
+        if "row" not in error.metadata:
+            raise
+        row = int(error.metadata["row"])  # The client counts from 0, and the messages of the API from 1.
+        message = f"transaction {row + 1}: {without_row_number(error.refusal)}"
         raise InvalidArgument(attrs.evolve(error.refusal, message=message)) from None
     is_ok = not run.denied and all(isinstance(result, Transaction) and result.ok for result in run.results)
     results = [result.to_dict() for result in run.results]

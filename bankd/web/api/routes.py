@@ -25,7 +25,6 @@ from bankd.client.toolkit.answers import is_repeated
 from bankd.client.toolkit.tokens import Token
 from bankd.errors import BankError, Code, Refusal, without_tokens
 from bankd.values.json_result import Json, attributes_json
-from bankd.web.api.advice import in_http_terms
 from bankd.web.api.openapi import DOCUMENT_ROUTES
 from bankd.web.api.operations import OPERATIONS, Operation
 from bankd.web.api.paging import Query, next_of, resumed
@@ -64,7 +63,7 @@ class _Endpoint:
         try:
             response = await self._answer(Request(scope, receive))
         except BankError as error:
-            response = problem(in_http_terms(error))
+            response = problem(error)
         await response(scope, receive, send)
 
     async def _answer(self, request: Request) -> Response:
@@ -94,7 +93,7 @@ class _Endpoint:
                 # A refusal by the ledger (402) or a conflict (409) gets extra fields, which may need the client.
                 if status_of(error) not in (402, 409):
                     raise
-                return problem(in_http_terms(error), more=await _recorded_refusal(bank, error, arguments.get("key")))
+                return problem(error, more=await _recorded_refusal(bank, error, arguments.get("key")))
         return Response(body, operation.status, media_type="application/json")
 
     async def _call(

@@ -103,7 +103,7 @@ function plan(part: Part, { amount, ...refund }: RefundOptions, payers: Readonly
   if (part.paid.length === 0) throw nothing(`${part.name} moved no money`);
   if (all.length === 0) throw tooLittle(part, `${part.name} was reversed already${whatMayBeLeft(part)} nothing was sent`, 0n, amount);
   if (!hasOnlyAmount(refund) && rests.some(({ reverses }) => reverses)) {
-    throw nothing(`${part.name} includes a refund, which cannot be reversed (reverse its other legs by their ids)`);
+    throw nothing(`${part.name} includes a refund, which cannot be reversed (${SEE_GUIDE})`);
   }
   if (most <= 0n && (refund.proRata || refund.payer !== undefined || part.isPartial)) {
     throw nothing(`the ${refund.payer === undefined ? 'payers' : 'payer'} of ${part.name} would get nothing back`);
@@ -143,8 +143,7 @@ function repeat(part: Part, refund: RefundOptions, sent: Transaction, payers: Re
 
 export function select(original: RecordedTransaction, refund: RefundOptions): Part {
   if (!hasAllLegs(original) && (refund.amount === undefined || !hasOnlyAmount(refund))) {
-    const advice = 'reverse each of its own by the id of the leg, or name only an amount and its payer';
-    const message = `this caller does not see all legs of ${original.txId} (${advice})`;
+    const message = `this caller does not see all legs of ${original.txId}, so it may give only an amount and its payer`;
     throw toError({ code: 'PERMISSION_DENIED', reason: 'PERMISSION_DENIED', message, retryable: false, metadata: {} });
   }
   if (refund.payer === undefined) return separable(original, original.legs, refund, undefined);
@@ -160,7 +159,7 @@ export function select(original: RecordedTransaction, refund: RefundOptions): Pa
   // Without `proRata` only the payer's own legs go back, so no income can change their amounts.
   const doubt = refund.proRata && doubtAbout(payers, incomes, [...part.paid].reverse());
   if (!doubt) return part;
-  throw invalid('PRICE_UNCLEAR', `the price in ${part.name} is unclear, because ${doubt}: nothing was sent (${SEE_GUIDE})`, { reverses: original.txId });
+  throw invalid('PRICE_UNCLEAR', `the price in ${part.name} is unclear, because ${doubt}: nothing was sent`, { reverses: original.txId });
 }
 
 /** The accounts that `payer` names. A prefix names those of this transaction. */
@@ -184,7 +183,7 @@ export function partOf(original: RecordedTransaction, rows: readonly Row[], refu
 function separable(original: RecordedTransaction, rows: readonly Row[], refund: RefundOptions, namedPayers: ReadonlySet<string> | undefined): Part {
   const part = partOf(original, rows, refund, namedPayers);
   const obstacle = part.isPartial && obstacleOf(part.paid, rows.filter(hasMoved).reverse());
-  if (obstacle) throw invalid('PART_NOT_SEPARABLE', `${part.name} cannot be refunded alone, because ${obstacle}: nothing was sent (${SEE_GUIDE})`);
+  if (obstacle) throw invalid('PART_NOT_SEPARABLE', `${part.name} cannot be refunded alone, because ${obstacle}: nothing was sent`);
   return part;
 }
 
@@ -318,7 +317,7 @@ export function isCharge(leg: Row): boolean {
   return hasMoved(leg) && !leg.reverses;
 }
 
-function hasAllLegs({ legs: rows }: RecordedTransaction): boolean {
+export function hasAllLegs({ legs: rows }: RecordedTransaction): boolean {
   return rows.length >= rows[0]!.legs;
 }
 

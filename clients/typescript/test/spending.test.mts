@@ -107,23 +107,25 @@ test('a retry gets its first outcome although the caller may not spend from a ne
   await assert.rejects(bank.spend({ ...job, txId: 'h-new' }), denied);
 });
 
-test('a tenant with a hidden leg is told the leg that it can refund', async () => {
+test('a tenant with a hidden leg is advised no call', async () => {
   await Promise.all([grant('tn:ann', 20n), grant('tn:fees', 0n)]);
   const moves = [['tn:ann', to, 9n], [to, 'tn:fees', 1n], ['tn:ann', 'tn:fees', 2n]] as const;
   await bank.submit({ txId: 'tn', legs: moves.map(([from, to, amount]) => legs.transfer({ from, to, amount })) });
   const whole = (await bank.getTransaction('tn'))!;
   const seen = { ...whole, legs: whole.legs.slice(0, 2) };
-  assert.throws(() => selectOrAdvise(seen, { amount: 4n, payer: 'tn:ann' }), { message: /at the cost of shop.*tn#1/ });
-  assert.throws(() => selectOrAdvise(seen, { amount: 10n, payer: 'tn:ann' }), { message: /up to 9 .*of tn#1/ });
+  assert.throws(() => selectOrAdvise(seen, { amount: 4n, payer: 'tn:ann' }), { message: /no call is advised: a leg that this caller cannot see/ });
+  assert.throws(() => selectOrAdvise(whole, { amount: 4n, payer: 'tn:ann' }), { message: /add proRata: true; then tn:ann would get 4 minor units, / });
 });
 
 test('a preview that advises submit says that submit pays', async () => {
   await Promise.all([grant('pv:ann', 60n), grant('pv:bob', 40n), grant('pv:clearing', 0n), grant('pv:shop', 0n), grant('pv:fees', 0n)]);
   const moves = [['pv:ann', 'pv:clearing', 60n], ['pv:bob', 'pv:clearing', 40n], ['pv:clearing', 'pv:shop', 97n], ['pv:clearing', 'pv:fees', 3n]] as const;
   await bank.submit({ txId: 'pv', legs: moves.map(([from, to, amount]) => legs.transfer({ from, to, amount })) });
+  await assert.rejects(bank.planRefund('pv', { amount: 30n, payer: 'pv:ann' }), { message: /no call is advised: a pro rata refund would also pay pv:bob/ });
+  await bank.submit({ legs: [legs.transfer({ from: 'pv:shop', to: 'pv:clearing', amount: 30n, reverses: 'pv#3' })] }); // now the clearing account has the money
   await assert.rejects(bank.planRefund('pv', { amount: 30n, payer: 'pv:ann' }), { message: /call submit\(.*; submit pays at once, and only planRefund pays nothing/ });
   // Advice that only adds an option stays a preview.
-  await assert.rejects(bank.planRefund('pv', { amount: 30n }), ({ message }: Error) => message.includes('add proRata') && !message.includes('submit'));
+  await assert.rejects(bank.planRefund('pv', { amount: 30n, payer: ['pv:ann', 'pv:bob'] }), ({ message }: Error) => message.includes('add proRata') && !message.includes('submit'));
 });
 
 test('among more than a page of accounts, a payment has 100 sources unless they leave little margin', async () => {
@@ -310,7 +312,7 @@ test('one seller of a cart is refunded alone, and an unclear part is refused', a
   const moves = [['buyer', 'a', 20n], ['a', 'fees', 2n], ['buyer', 'b', 300n]] as const;
   await bank.submit({ txId: 'q', legs: moves.map(([from, target, amount]) => legs.transfer({ from: `q:${from}`, to: `q:${target}`, amount })) });
   await assert.rejects(bank.reverseTransaction('q', { account: 'q:fees' }), { reason: 'PART_NOT_SEPARABLE' });
-  await assert.rejects(bank.reverseTransaction('q', { account: 'q:a', amount: 10n }), { reason: 'SEVERAL_TARGETS', message: /add proRata: true, and payer with/ });
+  await assert.rejects(bank.reverseTransaction('q', { account: 'q:a', amount: 10n }), { reason: 'SEVERAL_TARGETS', message: /so name it as payer/ });
   await assert.rejects(bank.reverseTransaction('q', { amount: 1n, proRata: true, currency: 'JPY' }), { reason: 'CURRENCY_NOT_PAID' });
   const badPayers = ['', [], [7], null, undefined, {}, { prefix: '' }, { prefix: 'q:', to: 'q:a' }].map((payer) => ({ amount: 1n, payer }));
   for (const options of [{ account: '' }, { prefix: undefined }, { proRata: true }, { account: 'q:a', prefix: 'q:' }, { payer: 'q:buyer' }, ...badPayers]) {

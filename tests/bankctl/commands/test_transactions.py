@@ -93,7 +93,7 @@ def test_every_command_shows_an_amount_with_the_decimals_and_the_code_of_its_cur
         ("reverse nothing --amount 1", Exit.NOT_FOUND, "transfer nothing is not recorded"),
         ("reverse setup --amount 1", Exit.USAGE, "setup moved no money"),
         ("reverse setup#2 --amount 1", Exit.USAGE, "setup#2 moved no money"),
-        ("reverse setup#2", Exit.USAGE, "setup#2 is one leg of the transaction setup (reverse setup as a whole, or"),
+        ("reverse setup#2", Exit.USAGE, "setup#2 is one leg of the transaction setup (this call is for the whole"),
         ("account list --label a=", Exit.USAGE, "--label needs a value"),
         ("currency add USD", Exit.USAGE, "needs --exponent"),
         ("currency add USD --default --exponent 0", Exit.USAGE, "has 2 decimals"),
@@ -335,9 +335,11 @@ def test_the_advice_for_a_part_of_a_transaction_names_the_flags_that_work(ask, s
     ask("submit --tx-id t --leg 'open eve' --leg 'transfer acct1 eve 2' --leg 'transfer acct1 acct2 1'")
     ask("submit --tx-id fx --leg 'transfer acct1 acct2 2' --leg 'transfer ext:JPY ann:JPY 300'")
     advice = {"t": ["50", "100"], "fx": ["225", "150"]}
-    assert "add --pro-rata)" in ask("reverse t --amount 1.50 --payer acct1").err
+    effect = "--pro-rata; then acct1 would get 1.50, eve would pay 1.00 and acct2 would pay 0.50)"
+    assert f"(add {effect}" in ask("reverse t --amount 1.50 --payer acct1").err
+    assert f"(add --payer acct1 {effect}" in ask("reverse t --amount 1.50").err
+    assert "name it with --payer" in ask("reverse fx --amount 1.50").err
     for original, amounts in advice.items():
-        assert "add --pro-rata, and --payer with the account" in ask(f"reverse {original} --amount 1.50").err
         ran = ask(f"reverse {original} --amount 1.50 --pro-rata --payer acct1 -o json")
         assert ran.exit is Exit.OK, ran.err
         assert [leg["amount"] for leg in ran.json["legs"]] == amounts

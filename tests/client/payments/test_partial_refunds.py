@@ -1,7 +1,6 @@
 """`pro_rata`, `account` and `prefix` of `reverse_transaction`, against a model that knows only fractions and sums."""
 
 import random
-import re
 from collections import Counter
 from fractions import Fraction
 
@@ -107,7 +106,7 @@ def test_random_refunds_give_the_payers_their_amount_and_everyone_its_share(bank
 
 
 @pytest.mark.parametrize("seeds", [range(8), *marked(pytest.mark.seeds, [range(8, 200)])])
-def test_the_call_that_an_error_advises_refunds_what_was_asked(bank, seeds):
+def test_the_arguments_in_the_metadata_of_an_error_refund_what_was_asked(bank, seeds):
     advised = set()
     for seed in seeds:
         dice, order = random.Random(seed), f"order-{seed}"
@@ -123,27 +122,27 @@ def test_the_call_that_an_error_advises_refunds_what_was_asked(bank, seeds):
         except errors.InvalidReversal:
             continue
         except errors.InvalidArgument as error:
-            reason, message = error.reason, str(error)
+            reason, message, named = error.reason, str(error), dict(error.metadata)
         assert reason == ("PART_OF_PAYMENT" if line.is_part else "SEVERAL_TARGETS")
-        assert "reverse(" not in message
+        named.pop("reverses", None)
         rests = [moves[n] for n in own or ()]
         paying = {name for name in payers(rests) if not code_of(name)}
         if -sum(net(rests)[name] for name in paying) < (amount or 1):
             if any(code_of(move[0]) for move in rests):  # The amount may be one of points.
                 continue
             assert "docs/guide/transactions.md" in message
-            assert "reverse_transaction" not in message
+            assert ("reverse_transaction" in message, named) == (False, {})
             continue
-        [call] = re.findall(r"reverse_transaction\(.*?\)", message)
-        assert ("payer=..." in call) == (amount is not None)
+        assert named.pop("amount", None) == (amount and str(amount))
         if amount is not None and any(move[1] in paying for move in moves):
             continue  # test_payer.py judges what becomes of a payer's income.
-        eval(f"bank.{call}".replace("payer=...", f"payer={sorted(paying)}"))
+        is_pro_rata = named.pop("pro_rata", "") == "true"
+        bank.reverse_transaction(order, amount=amount, payer=amount and sorted(paying), pro_rata=is_pro_rata, **named)
         after = balances(bank)
         advised.add(reason)
         if amount is None:
             assert all(before[name] - after[name] == net(rests)[name] for name in ACCOUNTS)
-        elif "pro_rata" in call:
+        elif is_pro_rata:
             check_shares(rests, paying, amount, before, after)
         else:
             assert sum(after[name] - before[name] for name in paying) == amount
@@ -249,12 +248,12 @@ def test_part_is_refused_if_only_the_commission_is_left(bank, arguments):
         (CART, {"account": "s:"}, errors.InvalidReversal, "the part of s: in transaction order moved no money"),
         (CART, {"prefix": "s:*"}, errors.InvalidReversal, "moved no money .* a prefix takes no "),
         (CART, {"account": "fees"}, errors.InvalidArgument, "would go to s:1, which is not a payer"),
-        (CART, {"account": "s:1", "amount": 1}, errors.InvalidArgument, "amount=1, pro_rata=True, account='s:1'"),
+        (CART, {"account": "s:1", "amount": 1}, errors.InvalidArgument, "name it as payer, beside account='s:1'"),
         ([*CART, ("fees", "gift", 1)], {"account": "s:1"}, errors.InvalidArgument, "fees passed money on to gift"),
         (CART, {"amount": 1, "pro_rata": True, "currency": "PTS"}, errors.InvalidArgument, "paid nothing in 'PTS'"),
         (POINTS, {"amount": 1, "pro_rata": True}, errors.InvalidArgument, "give the amount's currency: '' or 'PTS'"),
-        (POINTS[::-1], {"amount": 40}, errors.InvalidArgument, r"payer=\.\.\.\) with the account that gets"),
-        (POINTS[::-1], {"amount": 40_00}, errors.InvalidArgument, r"payer=\.\.\.\) with the account that gets"),
+        (POINTS[::-1], {"amount": 40}, errors.InvalidArgument, "name it as payer"),
+        (POINTS[::-1], {"amount": 40_00}, errors.InvalidArgument, "name it as payer"),
         ([("gift", "ann", 5), *CART], {"account": "gift"}, errors.InvalidArgument, "ann passed money on to s:2"),
         (POINTS, {"account": "ann"}, errors.InvalidArgument, "the payment has several currencies"),
     ],
@@ -268,7 +267,7 @@ def test_unclear_refund_sends_nothing(bank, moves, arguments, error, text):
 
 def test_advice_asks_who_gets_the_amount(bank):
     pay(bank, [("gift", "ann", 50_00), ("ann", "s:1", 20_00)])
-    with pytest.raises(errors.InvalidArgument, match=r"pro_rata=True, payer=\.\.\.\) with the account that gets"):
+    with pytest.raises(errors.InvalidArgument, match="no call is advised: only you know which account gets the"):
         bank.reverse_transaction("order", amount=10_00)
     with pytest.raises(errors.InvalidArgument, match=r"pro_rata=True, payer=\('ann',\)\)"):
         bank.reverse_transaction("order", amount=10_00, payer="ann")

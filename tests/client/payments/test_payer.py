@@ -161,9 +161,9 @@ def test_id_of_a_refund_to_one_payer_is_a_conflict_for_another(bank):
 def test_rebooking_is_refunded_to_its_payer_and_no_error_says_that_nothing_is_left(bank):
     bank.transfer(ANN, "s1", 90, tx_id="old")
     bank.submit([legs.transfer("s1", ANN, 90, reverses="old"), legs.transfer(ANN, "s1", 120)], tx_id="new")
-    with pytest.raises(errors.InvalidArgument, match=r"amount=100, pro_rata=True, payer=\.\.\."):
+    with pytest.raises(errors.InvalidArgument, match=r"amount=100, pro_rata=True, payer=\('.*ann"):
         bank.reverse_transaction("new", amount=100)
-    with pytest.raises(errors.InvalidReversal, match=r"reverse its other legs by their ids\): nothing was sent$"):
+    with pytest.raises(errors.InvalidReversal, match=r"includes a refund, .*transactions.md\): nothing was sent$"):
         bank.reverse_transaction("new", amount=100, pro_rata=True)
     bank.reverse_transaction("new", amount=120, pro_rata=True, payer=ANN)
     assert bank.get_balance(ANN).balance == 0

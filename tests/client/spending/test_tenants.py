@@ -59,7 +59,7 @@ async def use(admin, ann, shop):
     with pytest.raises(errors.IdConflict):
         await ann.spend(ANN, "shop", 1, tx_id="of-abe")
 
-    with pytest.raises(errors.NotAllowed, match="or name only an amount"):
+    with pytest.raises(errors.NotAllowed, match="may give only an amount"):
         await shop.reverse_transaction("paid")
     for repeated in (False, True):
         refund = await shop.reverse_transaction("paid", amount=15, tx_id="refund")
@@ -75,7 +75,7 @@ async def use(admin, ann, shop):
 
     fee = [legs.transfer("credit:abe:a", "shop", 9), legs.transfer("shop", "clearing", 1)]
     await admin.submit([*fee, legs.transfer("credit:abe:a", "clearing", 2)], tx_id="taxed")
-    with pytest.raises(errors.InvalidArgument, match=r"at the cost of shop, call reverse\('taxed#1', 4"):
+    with pytest.raises(errors.InvalidArgument, match="no call is advised: a leg that this caller cannot see"):
         await shop.reverse_transaction("taxed", amount=4, payer="credit:abe:a")
     with pytest.raises(errors.InvalidArgument) as refused:
         await shop.reverse_transaction("taxed", amount=10, payer="credit:abe:a")

@@ -159,8 +159,8 @@ def test_each_leg_needs_its_account_and_its_role(asked, may):
 NEEDS = [
     (
         leg("transfer", "rich", "shop-1", reverses="t#2"),
-        "the account 'rich' (ask its owner for this refund, or reverse only legs that paid your accounts, "
-        "less the refunded share of any cashback)",
+        "the account 'rich' (ask its owner for this refund, "
+        'and see "Refund a payment" in docs/guide/transactions.md)',
     ),
     (leg("hold", "rich", "shop-1"), "the account 'rich'"),
     (leg("capture", "rich", "poor"), "the account 'rich' or 'poor'"),

@@ -17,6 +17,7 @@ from bankd.client.core.call_errors import with_row_number
 from bankd.client.core.pending import ClientCall
 from bankd.client.core.transactions import TransactionBatch, TransactionRow, gather, transaction_row
 from bankd.client.core.transfers import TransferBatch, check_batch_size, columns_of, validate_batch
+from bankd.client.toolkit.answers import without_row_number
 from bankd.client.toolkit.argument_types import IntLike
 from bankd.core.columns import OPTIONAL
 from bankd.core.ledger import validation
@@ -148,5 +149,5 @@ def _with_column(refusal: Refusal, columns: SubmitTransfers) -> Refusal:
         **{f"{column.name.upper()}_INVALID": column.plural for column in OPTIONAL},
     }
     name = argument_by_reason.get(refusal.reason, "targets" if is_source_valid else "sources")
-    message = f"row {row} of {name}: {refusal.message.removeprefix(f'row {row}: ')}"
+    message = f"row {row} of {name}: {without_row_number(refusal)}"
     return attrs.evolve(refusal, message=message, metadata={**refusal.metadata, "column": name})

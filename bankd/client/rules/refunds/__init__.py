@@ -6,6 +6,6 @@
 | `price` | finds the price that a payer paid |
 | `reversals` | works out what each leg pays back |
 | `shares` | rounds the legs of a pro rata refund to minor units |
-| `advice` | suggests a working call when a refund is refused |
+| `advice` | advises a safe call when a refund is refused, and shows its effect |
 | `label` | labels a refund that could otherwise be mistaken for a waived fee |
 """

@@ -14,7 +14,7 @@ from typing import Final
 
 from bankd.client.core.arguments import packed_labels
 from bankd.client.results import Transfer
-from bankd.client.rules.refunds.reversals import Plan, sums_of_plan
+from bankd.client.rules.refunds.reversals import Plan, changes_of
 from bankd.client.rules.refunds.selection import Part
 from bankd.client.rules.rows import has_all_legs
 from bankd.client.rules.totals import Sum, add_up, is_charge
@@ -45,16 +45,16 @@ def is_wanted(part: Part, plan: Plan, recorded: Transaction | None) -> bool:
     if not has_all_legs(part.original):  # A tenant cannot see whether a hidden leg is a top-up.
         return True
     net_payees = _gains(add_up([*filter(is_charge, part.original.legs)]))
-    refunded_accounts = _gains(sums_of_plan(plan))
+    refunded_accounts = [account for account, change in changes_of(plan).items() if change > 0]
     return any(account in net_payees and account in part.named_payers for account in refunded_accounts)
 
 
 def legs_in_doubt(legs: Sequence[Transfer]) -> list[Transfer]:
     """Return the legs of a transaction that count as refunded only if their refunds have the label."""
     charges = [*filter(is_charge, legs)]
-    got_back = _gains(sums_of_plan([(leg, leg.reversed) for leg in charges]))
+    got_back = changes_of([(leg, leg.reversed) for leg in charges])
     net_payees = _gains(add_up(charges))
-    return [leg for leg in charges if leg.reversed and leg.source in got_back and leg.source in net_payees]
+    return [leg for leg in charges if leg.reversed and got_back[leg.source] > 0 and leg.source in net_payees]
 
 
 def paid_to_payers(refund: Sequence[Transfer]) -> dict[str, int]:

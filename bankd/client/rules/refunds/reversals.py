@@ -17,6 +17,7 @@ A `Refund` has the caller's arguments, and a `Part` the legs of the original tha
 *excess* is what a settlement charges on top of the holds.
 """
 
+from collections import Counter
 from collections.abc import Collection, Sequence
 
 import attrs
@@ -26,9 +27,9 @@ from bankd.client.core.refusals import id_conflict, not_reversed, repeat_note
 from bankd.client.results import Transfer
 from bankd.client.rules.party import WHOLE_BANK
 from bankd.client.rules.refunds import shares
-from bankd.client.rules.refunds.selection import Part, Refund
+from bankd.client.rules.refunds.selection import SEE_GUIDE, Part, Refund
 from bankd.client.rules.rows import has_all_legs
-from bankd.client.rules.totals import Sum, add_up, has_moved
+from bankd.client.rules.totals import has_moved
 from bankd.client.toolkit.answers import wildcard_note
 from bankd.client.transaction_results import Transaction
 from bankd.errors import BankError, Code, IdConflict, InvalidReversal, Refusal
@@ -92,7 +93,7 @@ def plan_reversal(
     if refund.amount is None:
         return left
     if refund.amount > most:
-        raise too_much(part, most, refund.amount)
+        raise _too_much(part, most, refund.amount)
     if not refund.pro_rata:
         return _take_in_order(_sort_by_source(left, part.original, reservation), refund.amount)
     legs = [leg for leg, _ in left]
@@ -123,7 +124,7 @@ def _all_that_is_left(part: Part, refund: Refund) -> Plan:
     # A leg that is itself a refund cannot be reversed. The ledger would refuse that, but it never sees a leg whose
     # share of the amount is 0. So the client checks this itself if the refund has `pro_rata`, `account` or `prefix`.
     if not refund.has_only_amount and any(leg.reverses for leg, _ in left):
-        why = "includes a refund, which cannot be reversed (reverse its other legs by their ids)"
+        why = f"includes a refund, which cannot be reversed ({SEE_GUIDE})"
     elif left:
         return left
     elif part.paid and not has_all_legs(part.original):
@@ -149,14 +150,16 @@ def _net_refund(payers: Collection[str], plan: Plan) -> int:
     return to_payers - sum([amount for leg, amount in plan if leg.target in payers])
 
 
-def sums_of_plan(plan: Plan) -> list[Sum]:
-    """Add up what each account pays and gets in a refund."""
-    amounts = {leg.tx_id: amount for leg, amount in plan}
-    forward = add_up([leg for leg, _ in plan], lambda leg: amounts[leg.tx_id])
-    return [sums._replace(paid=sums.got, got=sums.paid) for sums in forward]
+def changes_of(plan: Plan) -> Counter[str]:
+    """Return what each account gets in a refund, less what it pays."""
+    changes = Counter[str]()
+    for leg, amount in plan:
+        changes[leg.source] += amount
+        changes[leg.target] -= amount
+    return changes
 
 
-def too_much(part: Part, left: int, amount: int) -> InvalidReversal:
+def _too_much(part: Part, left: int, amount: int) -> InvalidReversal:
     """Return the error for an amount of which only `left` can be paid back."""
     for_whom = "" if part.named_payers is None else " for this payer"
     message = f"{left} of {part.name} is left to reverse{for_whom}, {amount} needed (minor units): nothing was sent"

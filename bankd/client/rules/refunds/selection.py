@@ -183,8 +183,7 @@ def select(original: Transaction, refund: Refund) -> Part:
       InvalidArgument: the part cannot be paid back without the other legs, or the payer's price is unknown.
     """
     if not has_all_legs(original) and (refund.amount is None or not refund.has_only_amount):
-        advice = "it must reverse its own by their ids, or name only an amount and its payer"
-        message = f"this caller does not see all legs of {original.tx_id}, so {advice}"
+        message = f"this caller does not see all legs of {original.tx_id}, so it may give only an amount and its payer"
         raise NotAllowed(Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", message))
     if refund.payer is None:
         return _part_of(Part(original), refund.party)
@@ -197,7 +196,7 @@ def select(original: Transaction, refund: Refund) -> Part:
         raise _not_a_payer(part, refund.payer)
     # Without `pro_rata` only the payer's own legs go back, so no income can change their amounts.
     if refund.pro_rata and (doubt := doubt_about(payers, incomes, part.paid[::-1])):
-        message = f"the price in {part.name} is unclear, because {doubt}: nothing was sent ({SEE_GUIDE})"
+        message = f"the price in {part.name} is unclear, because {doubt}: nothing was sent"
         raise InvalidArgument(refuse("PRICE_UNCLEAR", message, reverses=original.tx_id))
     return part
 
@@ -223,7 +222,7 @@ def _part_of(whole: Part, party: Party) -> Part:
         return whole
     part = attrs.evolve(whole, party=party)
     if obstacle := _why_inseparable(part.paid, whole.paid):
-        message = f"{part.name} cannot be refunded alone, because {obstacle}: nothing was sent ({SEE_GUIDE})"
+        message = f"{part.name} cannot be refunded alone, because {obstacle}: nothing was sent"
         raise InvalidArgument(refuse("PART_NOT_SEPARABLE", message, reverses=whole.original.tx_id))
     return part
 
