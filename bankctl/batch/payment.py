@@ -114,12 +114,12 @@ class Payment:
         return str(self.optional.get("reverses", ""))
 
 
-def labels_fault(labels: Mapping[str, str]) -> str | None:
-    """Return why the ledger would refuse these labels, or None."""
+def labels_fault(labels: Mapping[str, str], name: str = "labels") -> str | None:
+    """Return why the ledger would refuse these labels, or None. `name` is the column or the flag that has them."""
     if empty := [key for key, value in labels.items() if not value]:
-        return f"labels: {empty[0]!r} has no value"
+        return f"{name}: {empty[0]!r} has no value"
     refusal = validate_value(STORED["labels"], pack_labels(labels))
-    return f"labels: {refusal.message}" if refusal else None
+    return f"{name}: {refusal.message}" if refusal else None
 
 
 def fault_of(payment: Payment) -> str | None:

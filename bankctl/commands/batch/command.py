@@ -100,8 +100,8 @@ def batch(
     would happen. Otherwise it plans in `prepare`, and continues in `admit_and_send`.
     """
     run = choose_run(context, run, batch_id)
-    if label and (fault := labels_fault(label)):
-        raise usage(fault.replace("labels:", "--label:", 1), "nothing was sent")
+    if label and (fault := labels_fault(label, "--label")):
+        raise usage(fault, "nothing was sent")
     readings = read_versions(context, file, PAYMENTS, flags, {"from": from_} if from_ else None)
     readings = readings.with_settings(
         date_order=date_order, skips_zero_rows=skip_zero_rows, expected_totals=expect_total
