@@ -33,8 +33,8 @@ from bankd.sql.core.sender import Postponed, Sender
 # They end in the order of the passes, so that a fatal entry cannot starve the others of its handler.
 HANDLER_PAUSE_S: Final = 10.0  # of the other entries of a handler with suspects
 UNTRIED_PAUSE_S: Final = 13.0  # of a suspect without an attempt
-# Both end this much earlier for a handler in which no attempt has ended a process. Otherwise the new entries of a fatal
-# handler would end each worker before it reaches the entries of that one.
+# The two pauses above end this much earlier for a handler in which no attempt has ended a process. Otherwise the new
+# entries of a fatal handler would end each worker before the worker reaches the entries of a healthy handler.
 UNPROVEN_LEAD_S: Final = 4.0
 PAUSE_S_MIN: Final = 15.0  # of one entry; it doubles with each attempt
 PAUSE_S_MAX: Final = 300.0

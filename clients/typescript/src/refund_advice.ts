@@ -50,7 +50,7 @@ class Adviser {
     if (!hasAllLegs(this.original)) return noCall('a leg that this caller cannot see may have passed the money on');
     const advice = attempt(() => (this.given.payer === undefined ? this.#withoutPayer() : this.#forPayer(this.given)));
     if (!(advice instanceof BankError)) return advice;
-    // That error asks for a currency. To add one, the caller would also have to add `proRata` blindly.
+    // SEVERAL_CURRENCIES advises `currency`, which needs `proRata`. That call would pay without a preview.
     if (advice.reason === 'SEVERAL_CURRENCIES') return noCall('the payer paid in several currencies');
     const left = BigInt(advice.metadata['available'] ?? 0);
     if (left === 0n) return noCall(advice.message);

@@ -3,6 +3,7 @@
 import random
 import re
 from collections import Counter
+from functools import partial
 
 import pytest
 
@@ -244,7 +245,7 @@ def follow_random_advice(bank, caller, seeds, may_debit):
             continue
         assert len(caller.get_transaction(order.tx_id).legs) == len(moves), "a hidden leg may have passed money on"
         try:
-            done = changes(bank, lambda: follow(caller, call, tx_id=f"t-{seed}"))  # noqa: B023
+            done = changes(bank, partial(follow, caller, call, tx_id=f"t-{seed}"))
         except errors.NotAllowed:  # A tenant cannot pay back from the accounts of others, and nothing has moved.
             assert not {target for _, target, _ in moves} <= {*may_debit}, error
             continue
@@ -265,6 +266,32 @@ def follow_random_advice(bank, caller, seeds, may_debit):
 def test_random_advice_does_what_it_says(bank, seeds):
     seen = follow_random_advice(bank, bank, seeds, ACCOUNTS)
     assert min(seen[kind] for kind in ("none", "reverse", "reverse_transaction")) > len(seeds) / 40, seen
+
+
+@pytest.mark.parametrize("seeds", [range(150), *marked(pytest.mark.seeds, [range(150, 3000)])])
+def test_random_advice_for_the_line_of_one_account_does_what_it_says(bank, seeds):
+    followed = 0
+    for seed in seeds:
+        dice = random.Random(seed)
+        order = pay(bank, moves := random_order(dice), f"order-{seed}")
+        kept, line = refund_some_legs(bank, dice, order), bank.get_payment(order.tx_id, dice.choice(moves)[1])
+        if not line.is_part:
+            continue
+        with pytest.raises(errors.InvalidArgument, match="only a part") as refused:
+            bank.reverse_transaction(line)
+        if call := advised_call(refused.value):
+            done = changes(bank, partial(follow, bank, call))
+            assert done == effect_in(refused.value)
+            assert all(-change <= kept[name] for name, change in done.items() if change < 0), refused.value
+            followed += 1
+    assert followed > len(seeds) / 20
+
+
+def test_line_is_not_advised_if_its_refund_would_take_a_cashback_from_a_buyer_who_has_paid_another_seller(bank):
+    pay(bank, [("ann", "s:1", 10_00), ("s:1", "ann", 1_00), ("bob", "s:1", 5_00), ("ann", "s:2", 5_00)])
+    bank.reverse("order#1")
+    with pytest.raises(errors.InvalidArgument, match="no call is advised: ann would pay back"):
+        bank.reverse_transaction(bank.get_payment("order", "s:1"))
 
 
 @pytest.mark.slow

@@ -6,8 +6,8 @@ it back. The advice is to add `pro_rata=True`, followed by what each of the thre
 People follow such advice without further thought. So each call is first planned against the recorded transaction, and
 it is advised only if all of this holds:
 
-- The caller sees every leg, and the payer is known.
-- No account but the payer's gets money, unless the caller has asked for `pro_rata`.
+- The caller sees every leg.
+- The payer of an amount is known, and no other account gets money, unless the caller has asked for `pro_rata`.
 - No account pays back more than it has *kept*: what it got in the transaction less what it paid, after earlier refunds.
   Otherwise a wallet or a clearing account that only passed the money on would pay for the refund.
 
@@ -86,7 +86,7 @@ class Adviser:
             left = self.money(error.left, self.unit(wanted))
             return self.no_call(f"only {left} can still be refunded" if error.left else str(error))
         except BankError as error:
-            # That error asks for a currency. To add one, the caller would also have to add `pro_rata` blindly.
+            # SEVERAL_CURRENCIES advises `currency`, which needs `pro_rata`. That call would pay without a preview.
             is_about_currency = error.reason == "SEVERAL_CURRENCIES"
             return self.no_call("the payer paid in several currencies" if is_about_currency else str(error))
 
@@ -102,7 +102,7 @@ class Adviser:
         """Advise on all that is left of a part, or else find the payer. Raises the error that any amount would get."""
         all_that_is_left = self._plan(attrs.evolve(wanted, amount=None, pro_rata=False))
         if wanted.amount is None and not wanted.pro_rata:
-            return self._offer(self.call(wanted), all_that_is_left)
+            return self._advice_for_line(wanted, all_that_is_left)
         # "ann pays shop, shop pays fees" has the same legs as "card pays ann, ann pays shop". So only a sole source is
         # sure to be the payer.
         sources = {leg.source for leg in select(self.original, wanted).paid if is_charge(leg)}
@@ -111,6 +111,11 @@ class Adviser:
         if len(sources) > 1:
             return self.no_call(f"only you know which account gets the amount, so {self.name_payer(wanted)}")
         return self._advice_for_payer(attrs.evolve(wanted, payer=tuple(sources)))
+
+    def _advice_for_line(self, wanted: Refund, plan: Plan) -> str:
+        """Advise on refunding all that is left of a party's legs. The line names the legs, so no payer is needed."""
+        danger = self._overdrawn(plan)
+        return self.no_call(danger) if danger else self._offer(self.call(wanted), plan)
 
     def _advice_for_payer(self, wanted: Refund) -> str:
         """Advise on a refund that names its payer. Raises the error that the refund would get."""
@@ -167,16 +172,20 @@ class Adviser:
 
     def _danger(self, refund: Refund, plan: Plan) -> str:
         """Return why the plan of a refund may move the wrong account's money, or "" if it is safe to advise."""
-        changes, payers = changes_of(plan), refund.payers_in(self.original)
-        others = sorted(name for name, change in changes.items() if change > 0 and name not in payers)
+        payers = refund.payers_in(self.original)
+        others = sorted(name for name, change in changes_of(plan).items() if change > 0 and name not in payers)
         if others and not self.given.pro_rata:
             return (
                 f"a pro rata refund would also pay {_listed(others)}, which is right for a voucher, for points or for "
                 "an exchange, but not for another buyer"
             )
+        return self._overdrawn(plan)
+
+    def _overdrawn(self, plan: Plan) -> str:
+        """Return a sentence on the accounts that would pay back more than they have kept, or "" if there is none."""
         # To reverse all that is left would take from each account exactly what it has kept.
         undone = changes_of([(leg, leg.amount - leg.reversed) for leg in self._charges])
-        overdrawn = sorted(name for name, change in changes.items() if change < min(undone[name], 0))
+        overdrawn = sorted(name for name, change in changes_of(plan).items() if change < min(undone[name], 0))
         return f"{_listed(overdrawn)} would pay back money that was passed on" if overdrawn else ""
 
     def _offer(self, call: str, plan: Plan) -> str:
