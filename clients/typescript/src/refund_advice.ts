@@ -2,7 +2,8 @@
  * Advise one call in place of a refund that is refused, and show what it would do. Or say why no call is advised. This module does no I/O.
  *
  * A call is advised only if the caller sees every leg, the payer is known, no other account gets money unless the caller has asked for `proRata`,
- * and no account pays back more than it has kept of the transaction. The rules are those of the Python client (rules/refunds/advice.py).
+ * and no account pays back more than it has kept of the transaction, or holds an earlier refund.
+ * The rules are those of the Python client (rules/refunds/advice.py).
  */
 
 import { BankError, invalid, toError } from './errors.js';
@@ -119,6 +120,10 @@ class Adviser {
   #danger(refund: RefundOptions, rests: readonly Rest[]): string {
     const payers = payersIn(this.original, refund.payer!);
     const losses = [...changesOf(rests)]; // what an account got by these legs, it pays in their refund
+    // An earlier refund that has stopped at a clearing account is still owed to the payer. One that has reached a wallet is meant to stay.
+    const paidBack = changesOf(this.#charges.map((leg) => ({ ...leg, amount: leg.reversed })));
+    const holders = losses.filter(([name, loss]) => loss > 0n && paidBack.get(name)! < 0n && !payers.has(name)).map(([name]) => name).sort();
+    if (holders.length > 0) return `only you know whether an earlier refund should stay with ${listed(holders)}, or go on to the payer`;
     const others = losses.filter(([name, loss]) => loss < 0n && !payers.has(name)).map(([name]) => name).sort();
     if (others.length > 0 && !this.given.proRata) {
       return `a pro rata refund would also pay ${listed(others)}, which is right for a voucher, for points or for an exchange, but not for another buyer`;

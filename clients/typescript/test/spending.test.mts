@@ -122,10 +122,14 @@ test('a preview that advises submit says that submit pays', async () => {
   const moves = [['pv:ann', 'pv:clearing', 60n], ['pv:bob', 'pv:clearing', 40n], ['pv:clearing', 'pv:shop', 97n], ['pv:clearing', 'pv:fees', 3n]] as const;
   await bank.submit({ txId: 'pv', legs: moves.map(([from, to, amount]) => legs.transfer({ from, to, amount })) });
   await assert.rejects(bank.planRefund('pv', { amount: 30n, payer: 'pv:ann' }), { message: /no call is advised: a pro rata refund would also pay pv:bob/ });
-  await bank.submit({ legs: [legs.transfer({ from: 'pv:shop', to: 'pv:clearing', amount: 30n, reverses: 'pv#3' })] }); // now the clearing account has the money
-  await assert.rejects(bank.planRefund('pv', { amount: 30n, payer: 'pv:ann' }), { message: /call submit\(.*; submit pays at once, and only planRefund pays nothing/ });
+  await Promise.all([grant('pv:cy', 60n), grant('pv:di', 40n)]);
+  const shared = [['pv:cy', 'pv:shop', 60n], ['pv:di', 'pv:shop', 40n], ['pv:shop', 'pv:fees', 3n]] as const;
+  await bank.submit({ txId: 'pv-bill', legs: shared.map(([from, to, amount]) => legs.transfer({ from, to, amount })) });
+  await assert.rejects(bank.planRefund('pv-bill', { amount: 30n, payer: 'pv:cy' }), { message: /call submit\(.*; submit pays at once, and only planRefund pays nothing/ });
   // Advice that only adds an option stays a preview.
   await assert.rejects(bank.planRefund('pv', { amount: 30n, payer: ['pv:ann', 'pv:bob'] }), ({ message }: Error) => message.includes('add proRata') && !message.includes('submit'));
+  await bank.submit({ legs: [legs.transfer({ from: 'pv:shop', to: 'pv:clearing', amount: 30n, reverses: 'pv#3' })] });
+  await assert.rejects(bank.planRefund('pv', { amount: 30n, payer: ['pv:ann', 'pv:bob'] }), { message: /an earlier refund should stay with pv:clearing/ });
 });
 
 test('among more than a page of accounts, a payment has 100 sources unless they leave little margin', async () => {

@@ -153,6 +153,26 @@ def test_advised_call_pays_what_the_error_says(bank, moves, arguments, expected)
         assert changes(bank, lambda: follow(bank, call)) == effect_in(refused.value) == expected
 
 
+def test_no_call_is_advised_while_a_clearing_account_holds_an_earlier_refund(bank):
+    pay(bank, [("ann", "clearing", 100_00), ("clearing", "s:1", 100_00)])
+    bank.reverse("order#2", 40_00)
+    with pytest.raises(errors.InvalidArgument, match="advised: only you know whether an earlier refund should stay"):
+        bank.reverse_transaction("order", amount=40_00, payer="ann")  # Pro rata, the seller would pay another 24.00.
+    bank.reverse("order#1", 40_00)
+    with pytest.raises(errors.InvalidArgument) as refused:
+        bank.reverse_transaction("order", **ANN)
+    assert changes(bank, partial(follow, bank, advised_call(refused.value))) == {"ann": 5_00, "s:1": -5_00}
+
+
+def test_guides_way_through_refunds_a_part_of_an_exchange_after_a_top_up(bank):
+    pay(bank, [("card", "ann", 100_00), ("ann", "desk", 100_00), ("PTS:desk", "PTS:s", 95)])
+    with pytest.raises(errors.InvalidArgument, match="no call is advised"):
+        bank.reverse_transaction("order", amount=20_00, payer="ann", pro_rata=True)
+    back = [legs.transfer("PTS:s", "PTS:desk", 19, currency="PTS", reverses="order#3")]
+    back.append(legs.transfer("desk", "ann", 20_00, reverses="order#2"))
+    assert changes(bank, partial(bank.submit, back)) == {"ann": 20_00, "desk": -20_00, "PTS:desk": 19, "PTS:s": -19}
+
+
 def test_refund_of_one_payer_with_a_larger_top_up_shows_in_her_line(bank):
     pay(bank, [("s:2", "ann", 20_00), *SHARES, ("s:1", "fees", 7_00)])
     with pytest.raises(errors.InvalidArgument) as refused:

@@ -10,6 +10,7 @@ it is advised only if all of this holds:
 - The payer of an amount is known, and no other account gets money, unless the caller has asked for `pro_rata`.
 - No account pays back more than it has *kept*: what it got in the transaction less what it paid, after earlier refunds.
   Otherwise a wallet or a clearing account that only passed the money on would pay for the refund.
+- No account that would pay holds an earlier refund, which may be on its way to the payer.
 
 The first such call wins: the refund as it was asked for, then the same refund of fewer legs, then a single leg.
 """
@@ -172,8 +173,13 @@ class Adviser:
 
     def _danger(self, refund: Refund, plan: Plan) -> str:
         """Return why the plan of a refund may move the wrong account's money, or "" if it is safe to advise."""
-        payers = refund.payers_in(self.original)
-        others = sorted(name for name, change in changes_of(plan).items() if change > 0 and name not in payers)
+        changes, payers = changes_of(plan), refund.payers_in(self.original)
+        # An earlier refund that has stopped at a clearing account is still owed to the payer, and the sellers must not
+        # pay it again. One that has reached a wallet, or a waived fee, has the same legs, but is meant to stay.
+        got_back = changes_of([(leg, leg.reversed) for leg in self._charges])
+        if holders := sorted(name for name in changes.keys() - payers if changes[name] < 0 < got_back[name]):
+            return f"only you know whether an earlier refund should stay with {_listed(holders)}, or go on to the payer"
+        others = sorted(name for name, change in changes.items() if change > 0 and name not in payers)
         if others and not self.given.pro_rata:
             return (
                 f"a pro rata refund would also pay {_listed(others)}, which is right for a voucher, for points or for "
