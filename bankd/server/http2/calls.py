@@ -81,7 +81,8 @@ class Status:
     def fields(self) -> list[tuple[str, str]]:
         fields = [
             ("grpc-status", str(int(self.code))),
-            ("grpc-message", quote(self.message[:MESSAGE_CHARS_MAX], _UNQUOTED)),
+            # A field's value must not begin or end with a space (RFC 9113, 8.2.1). Node.js would drop it.
+            ("grpc-message", quote(self.message[:MESSAGE_CHARS_MAX].strip(" "), _UNQUOTED)),
         ]
         if self.details:
             fields.append(("grpc-status-details-bin", b64encode(self.details).decode().rstrip("=")))

@@ -8,7 +8,7 @@ import pytest
 
 from bankd.errors import Code
 from bankd.server.http2 import calls
-from bankd.server.http2.calls import Status
+from bankd.server.http2.calls import MESSAGE_CHARS_MAX, Status
 from bankd.server.http2.frames import (
     DATA,
     END_HEADERS,
@@ -307,6 +307,11 @@ def test_message_of_a_status_may_be_any_text(client):
     client.take()
     assert status_of(client) == (Code.NOT_FOUND, "100 %25 for B%C3%BCcher%0A")
     assert client.answers[1].fields["grpc-status-details-bin"] == "AAE"
+
+
+@pytest.mark.parametrize("text", [" no ", "x" * (MESSAGE_CHARS_MAX - 1) + " cut here"], ids=["short", "long"])
+def test_message_of_a_status_neither_begins_nor_ends_with_a_space(text):  # RFC 9113, 8.2.1
+    assert dict(Status(Code.NOT_FOUND, text).fields())["grpc-message"] == text.split()[0]
 
 
 def test_handler_that_fails_costs_only_its_own_call(client, caplog):
