@@ -13,13 +13,16 @@ import signal
 import socket
 import time
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from multiprocessing import resource_tracker
 from threading import Event, Thread
 from typing import Final
 
 import uvicorn
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
+from uvicorn.protocols.http.h11_impl import H11Protocol
 
+from bankd.base.system.os_sockets import enable_keepalive
 from bankd.errors import Code, OutcomeUnknown, Refusal
 from bankd.web.app import create_app
 from bankd.web.problems import problem
@@ -38,6 +41,15 @@ _CANCELLED_AT_STOP: Final = "Cancel %s running task(s)"
 _SECOND_ANSWER: Final = "can't handle event type"
 
 _STOPPING: Final = Refusal(Code.UNAVAILABLE, "SHUTTING_DOWN", "the web server is stopping (send the request again)")
+
+
+class ProtocolWithKeepalive(H11Protocol):
+    """Ends the connections of machines that are gone. uvicorn's own timeout begins only after a response."""
+
+    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
+        with suppress(OSError):  # macOS refuses options for a connection that was reset meanwhile.
+            enable_keepalive(transport.get_extra_info("socket"))
+        super().connection_made(transport)
 
 
 def serve(
@@ -67,7 +79,7 @@ def serve(
         root_path=root_path,
         ssl_certfile=certificate,
         ssl_keyfile=key,
-        http="h11",  # With httptools, which uvicorn prefers if it is installed, headers have no limit.
+        http=ProtocolWithKeepalive,  # It uses h11. With httptools, which uvicorn prefers, headers have no limit.
         h11_max_incomplete_event_size=HEAD_BYTES_MAX,
         ws="none",
         timeout_keep_alive=KEEP_ALIVE_S,

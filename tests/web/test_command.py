@@ -6,6 +6,7 @@ import signal
 import socket
 import ssl
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -153,6 +154,20 @@ def test_below_a_path_of_a_proxy_it_names_that_path(proxied):
             one.makefile("rb") as answer,
         ):
             assert expected in answer.read()
+
+
+@pytest.mark.tools
+@pytest.mark.processes
+@pytest.mark.skipif(sys.platform != "linux", reason="reads the kernel's table of sockets")
+def test_it_probes_a_connection_that_is_silent_before_its_first_response(proxied):
+    def seconds_until_probe(port):
+        rows = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()]
+        timers = [row[5].split(":") for row in rows if row[2].endswith(f":{port:04X}")]
+        return [int(ticks, 16) / 100 for kind, ticks in timers if kind == "02"]  # 02 is the keepalive timer.
+
+    with sent(proxied, "GET /v1/docs", rest="") as silent:
+        port = silent.getsockname()[1]
+        wait_until("a keepalive timer", lambda: any(0 < left_s <= 60 for left_s in seconds_until_probe(port)))
 
 
 @pytest.mark.tools

@@ -11,6 +11,8 @@ from typing import Final
 
 HAS_UNIX_SOCKETS: Final = sys.platform != "win32"
 HAS_KERNEL_SELECTOR: Final = sys.platform != "win32"  # epoll or kqueue, whose descriptor an event loop can wait for
+# With these options, a machine that has vanished is noticed after 90 seconds: 60 of silence, and three probes.
+KEEPALIVE_OPTIONS: Final = {"TCP_KEEPIDLE": 60, "TCP_KEEPINTVL": 10, "TCP_KEEPCNT": 3}
 
 
 def is_monkey_patched() -> bool:
@@ -36,6 +38,14 @@ def allow_rebinding(listening: socket.socket) -> None:
     """
     if sys.platform != "win32":
         listening.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+
+
+def enable_keepalive(tcp: socket.socket) -> None:
+    """Let TCP end a connection whose other machine is gone, and so will never close it."""
+    tcp.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    for name, value in KEEPALIVE_OPTIONS.items():
+        if hasattr(socket, name):  # Otherwise the system's default applies.
+            tcp.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
 
 
 @contextmanager

@@ -7,16 +7,13 @@ from typing import Any, Final
 
 import trio
 
-from bankd.base.system.os_sockets import allow_rebinding
+from bankd.base.system.os_sockets import allow_rebinding, enable_keepalive
 from bankd.base.text.address import split_address
 from bankd.errors import AddressUnusable
 from bankd.server.node.io.error_text import os_error_text
 from bankd.server.node.io.transport import TcpListener, TcpTransport, Transport
 
 LISTEN_BACKLOG: Final = 128
-
-# With these options, a machine that has vanished is noticed after 90 seconds: 60 of silence, and three probes.
-KEEPALIVE_OPTIONS: Final = {"TCP_KEEPIDLE": 60, "TCP_KEEPINTVL": 10, "TCP_KEEPCNT": 3}
 
 MakeSocket = Callable[[int, int, int], socket.socket]
 AddressInfo = tuple[Any, ...]  # an item of what socket.getaddrinfo returns
@@ -104,10 +101,7 @@ def _listen_at(listening: socket.socket, address: Any) -> socket.socket:
         allow_rebinding(listening)
         if listening.family == socket.AF_INET6:
             listening.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)  # whatever net.ipv6.bindv6only says
-        listening.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)  # accepted sockets inherit this and the next
-        for name, value in KEEPALIVE_OPTIONS.items():
-            if hasattr(socket, name):  # otherwise the system's default applies
-                listening.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
+        enable_keepalive(listening)  # Accepted sockets inherit it.
         listening.bind(address)
         listening.listen(LISTEN_BACKLOG)
     except BaseException:
