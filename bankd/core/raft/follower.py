@@ -86,9 +86,6 @@ def handle_heartbeat(state: State, message: HeartbeatRequest) -> None:
         log.commit_to(message.commit_index)
     else:
         state.outbox.events.append(AcknowledgedEntriesLost(message.sender, message.commit_index))
-    if message.read_round != state.read_round:
-        state.read_round = message.read_round
-        state.count_read_round()
     state.send(
         HeartbeatResponse(
             message.sender, state.node_id, state.term, message.read_round, state.refilling, state.applies_backlog

@@ -227,7 +227,6 @@ class ReadIndex:
         if state.leader_id is None or len(self._forwarded) >= state.options.reads_waiting_max:
             state.outbox.reads_refused.append(ReadRefused(read_id))
             return
-        state.count_read_round()
         number = self._next_number
         self._next_number += 1
         self._forwarded[number] = ForwardedRead(read_id, state.now_tick)

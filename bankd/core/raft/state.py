@@ -158,12 +158,6 @@ class State:
     election_elapsed_ticks: int = 0  # since a leader was heard, a vote given or a campaign begun
     election_timeout_ticks: int = 0  # drawn again with every change of role
 
-    # A follower's recent ReadIndex traffic, from which status.py tells whether reads come in a steady stream
-    read_round: int = 0  # the newest round that a leader's heartbeat has carried
-    # When a new round last arrived, or this node last forwarded a read. The default stands for "never".
-    read_round_tick: int = -(2**62)
-    read_rounds_in_row: int = 0  # how many of those events came in a row, each within a heartbeat of the last
-
     quick_until_tick: int = 0  # Until this tick, election timeouts are short if there is no leader (`hurry_election`).
     writes: DiskWrites = attrs.field(factory=DiskWrites)
     outbox: Outbox = attrs.field(factory=Outbox)
@@ -256,12 +250,6 @@ class State:
         self.election_timeout_ticks = self._draw_election_timeout()
         if changed:  # not when a pre-candidate only tries again
             self.outbox.events.append(RoleChanged(role, term, leader_id, self.log.last_index, reason))
-
-    def count_read_round(self) -> None:
-        """Note that a leader has sent a new round to confirm, or that this node has forwarded a read."""
-        is_in_row = self.now_tick - self.read_round_tick <= self.options.heartbeat_ticks
-        self.read_round_tick = self.now_tick
-        self.read_rounds_in_row = self.read_rounds_in_row + 1 if is_in_row else 1
 
     def hurry_election(self) -> None:
         """Campaign after a short random wait, which makes it unlikely that another node campaigns at the same time.

@@ -153,21 +153,6 @@ class RaftStatus:
         return self._replication.ticks_until_heartbeat
 
     @property
-    def confirms_reads(self) -> bool:
-        """Whether this node has recently confirmed or forwarded a steady stream of reads.
-
-        Only a follower counts *rounds*: each new ReadIndex round in its leader's heartbeats, and each read that it
-        forwards. A steady stream is a series of rounds, each within a heartbeat interval of the last.
-
-        A short series does not count. Even without any client, each member causes one round a second, to learn the age
-        of its state, and these rounds may happen to follow each other closely.
-        """
-        state = self._state
-        is_recent = state.now_tick - state.read_round_tick <= state.options.heartbeat_ticks
-        occasional_rounds_max = len(state.addresses) + 1  # one for each member, and one to spare
-        return is_recent and state.read_rounds_in_row > occasional_rounds_max
-
-    @property
     def progress(self) -> dict[NodeId, ProgressView]:
         """The leader's view of the other members; empty on other nodes."""
         return self._replication.progress_views()

@@ -7,8 +7,8 @@ of the next. A power loss between a write and its sync can lose any part of the 
 A commit runs in steps, which simulate the work of the writer thread. While the process is stopped, no step runs. While
 only its event loop is blocked, the steps go on, and the node gets their results once the loop runs again.
 
-`hang` makes syncs block. With `inline`, small writes run in the loop's own task, as they do on a real fast disk. A
-hanging disk then blocks the event loop.
+`hang` makes syncs block. With `inline`, small writes run in the loop's own task if the node asks for that, as they do
+on a real fast disk. A hanging disk then blocks the event loop.
 """
 
 from collections.abc import Callable, Iterator
@@ -82,7 +82,8 @@ class LoopCommitter:
 
     def commit_now(self, persist: Persist, wait_s_max: float) -> float | None:
         """Try to write and sync inline. Return the seconds that took, or None if the caller must `submit` instead."""
-        if not self._inline or self._group or self._ended or not self._wal.has_room(_size(persist)):
+        is_fast_enough = self._inline and wait_s_max > 0
+        if not is_fast_enough or self._group or self._ended or not self._wal.has_room(_size(persist)):
             return None
         if self._hangs:
             self.process.block()

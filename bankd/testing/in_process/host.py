@@ -59,7 +59,7 @@ class Host:
       wall_offset_ns: how far the machine's wall clock is ahead.
       wall_ns: a wall clock that replaces the default, which follows the world's time.
       owns_process: whether the node may tune the garbage collector.
-      inline: whether small writes run in the event loop's own task.
+      inline: whether the disk is so fast that small writes may run in the event loop's own task.
       free_bytes: the free space that the file system reports, or an exception to raise instead.
       memory: how much memory the process uses, and how much more it can get.
       reads: the newest cluster version that the node's release supports. A change takes effect at the next start.

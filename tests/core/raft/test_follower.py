@@ -203,38 +203,11 @@ def test_append_that_no_correct_leader_sends_is_ignored_and_reported(prev, new, 
     assert (raft.last_index, raft.commit_index) == (3, 2)
 
 
-def test_follower_knows_whether_reads_wait_for_it():
-    raft = node()
-    raft.step(heartbeat(N2, 1))
-    assert not raft.confirms_reads
-    for read_round in range(1, 5):
-        raft.step(heartbeat(N2, 1, read_round=read_round))
-    assert not raft.confirms_reads, "three members cause so many by asking for their age"
-    raft.step(heartbeat(N2, 1, read_round=5))
-    assert raft.confirms_reads
-    for _ in range(QUIET.heartbeat_ticks + 1):
-        tick(raft, 1)
-        raft.step(heartbeat(N2, 1, read_round=5))  # regular ones repeat the newest round
-    assert not raft.confirms_reads
-    for read_id in range(1, 6):
-        assert not raft.confirms_reads
-        raft.request_read(read_id)
-    assert raft.confirms_reads, "its own callers wait, too"
-
-
 @pytest.mark.parametrize(("has_room", "index", "lacks"), [(True, 2, False), (False, 1, False), (False, 2, True)])
 def test_follower_says_which_entries_it_cannot_store(has_room, index, lacks):
     raft = node(terms=[1])
     raft.set_takes_commands(has_room)
     assert raft.lacks_room_for(index) == lacks
-
-
-def test_reads_that_are_one_heartbeat_apart_are_a_steady_stream():
-    raft = node()
-    for read_round in range(1, 6):
-        raft.step(heartbeat(N2, 1, read_round=read_round))
-        tick(raft, QUIET.heartbeat_ticks)
-    assert raft.confirms_reads
 
 
 # Snapshots

@@ -10,12 +10,15 @@ import traceback
 import attrs
 import trio
 
+from bankd.client import Stale
+from bankd.errors import BankError
 from bankd.simulator.world.random import Stream
 from bankd.testing.in_process.faults import Faults
 from bankd.testing.in_process.network import SlowLink
 from bankd.testing.in_process.world import NEVER, Settings
 from tests.faults.in_process.harness.backup import HOST as SHIPPER
 from tests.faults.in_process.harness.backup import Backup
+from tests.faults.in_process.harness.client import keep_open
 from tests.faults.in_process.harness.users import PAUSE_S, ROW_BYTES, Users
 from tests.faults.in_process.harness.world import World, run
 
@@ -40,6 +43,7 @@ class Conditions:
     sync_s: dict = attrs.field(factory=dict)  # by node
     bits_per_s: dict = attrs.field(factory=dict)  # by host: a node, or the shipper
     hung_disk: str | None = None
+    hangs_suddenly: bool = False  # Until then, that disk was so fast that a single node would sync in its event loop.
     absent: str | None = None  # This follower, and the shipper, have missed a bulk job of `gap_bytes`.
     gap_bytes: int = 0
     load_bytes_per_s: int = 0  # besides a few single payments
@@ -65,7 +69,8 @@ def draw(seed):
         sync_s = {name: SYNC_S_MAX * severity() for name in some_nodes()}
         drawn = attrs.evolve(drawn, sync_s=sync_s, kills_leader="hang" not in kinds)
     if "hang" in kinds:
-        drawn = attrs.evolve(drawn, hung_disk=stream.pick(names))
+        is_sudden = Stream(seed, "hang").chance(600_000)
+        drawn = attrs.evolve(drawn, hung_disk=stream.pick(names), hangs_suddenly=is_sudden)
     if "links" in kinds:
         slow = some_nodes()
         # A leader's link carries each write to every follower, and to the shipper.
@@ -105,6 +110,8 @@ class Run:
         self.users = None
 
     async def run(self):
+        if self.conditions.hangs_suddenly:
+            self.world.hosts[self.conditions.hung_disk].inline = True
         await self.world.start()
         await self.world.wait_leader()
         async with trio.open_nursery() as nursery:
@@ -115,6 +122,8 @@ class Run:
             ends_s = trio.current_time() + LASTS_S
             await self._see_catching_up()
             await self._see_users_served(round(ends_s - trio.current_time()))
+            if self.conditions.hung_disk:
+                await self._see_stale_read(nursery)
             if self.conditions.kills_leader:
                 await self._see_failover()
             nursery.cancel_scope.cancel()
@@ -176,6 +185,15 @@ class Run:
         for host, link in self.world.network.slow_links.items():
             share = link.incoming.carried_bytes / needed_bytes
             assert share <= CARRIED_SHARE_MAX, f"V2: {host} has received the data {share:.1f} times"
+
+    async def _see_stale_read(self, nursery):
+        """A client that knows only the node with the hung disk gets an answer."""
+        bank = self.world.make_client(self.conditions.hung_disk).bank
+        await nursery.start(keep_open, bank)
+        try:
+            await bank.get_balance("b", read=Stale(), timeout_s=STOP_S_MAX)
+        except BankError as error:
+            raise AssertionError(f"V2: the node with the hung disk answers no stale read: {error}") from None
 
     async def _see_failover(self):
         while not self.world.leaders():

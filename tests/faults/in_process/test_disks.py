@@ -30,14 +30,14 @@ async def wait_refilled(cluster, node_id):
     )
 
 
-@pytest.mark.parametrize("in_the_loop", [False, True])
+@pytest.mark.parametrize("was_fast", [False, True])
 # D16.
 @pytest.mark.faults
-async def test_leader_whose_disk_hangs_is_replaced_and_continues_as_a_follower(cluster, faults, client, in_the_loop):
-    """A small write may be made in the event loop itself, which then hangs with the disk."""
+async def test_leader_whose_disk_hangs_is_replaced_and_continues_as_a_follower(cluster, faults, client, was_fast):
+    """The event loop of a node with peers goes on, however fast the disk has been."""
     for host in cluster.hosts.values():
         await faults.kill(host.name)
-        host.inline = in_the_loop
+        host.inline = was_fast
         await cluster.start(host.name)
     await open_two(client)
     old = await cluster.wait_leader()
@@ -45,7 +45,7 @@ async def test_leader_whose_disk_hangs_is_replaced_and_continues_as_a_follower(c
     async with trio.open_nursery() as nursery:
         nursery.start_soon(client.move, "a", "b", 1)
         new = await cluster.wait_leader(other_than=old)
-        assert cluster.hosts[old].process.loop_runs is not in_the_loop
+        assert cluster.hosts[old].process.loop_runs
     assert isinstance(await client.move("a", "b", 1), Moved)
     await faults.release_disk()
     await trio.sleep(ELECTION_TIMEOUT_S)

@@ -38,6 +38,7 @@ def test_bank_goes_on_under_drawn_conditions(seed):
         pytest.param(attrs.evolve(SLOW_FOLLOWER, snapshot_every=40), id="new base"),
         pytest.param(attrs.evolve(SLOW_FOLLOWER, bits_per_s={"n3": BITS_PER_S_MIN}, snapshot_every=8), id="snapshots"),
         pytest.param(Conditions(hung_disk="n1"), id="hung disk"),
+        pytest.param(Conditions(hung_disk="n1", hangs_suddenly=True), id="fast disk hangs"),
     ],
 )
 def test_bank_goes_on_at_the_limits_of_the_guarantee(conditions):
@@ -47,6 +48,16 @@ def test_bank_goes_on_at_the_limits_of_the_guarantee(conditions):
 @pytest.mark.parametrize("node_id", ["n1", "n2"], ids=["leader", "follower"])
 def test_one_slow_disk_does_not_slow_the_payments(node_id):
     assert max(check(Conditions(sync_s={node_id: SYNC_S_MAX})).latencies_s) < SYNC_S_MAX / 3
+
+
+def test_leader_whose_fast_disk_stutters_does_not_delay_a_payment():
+    async def scenario(world, users, bank, _):
+        Faults(world).hang_disk(world.leaders()[0])
+        began_s = trio.current_time()
+        assert await users.pay(bank)
+        assert trio.current_time() - began_s < 0.05
+
+    run_with_users(scenario, has_fast_disks=True)
 
 
 async def test_busy_leader_stays_while_its_disk_is_slow_and_leaves_when_it_hangs(cluster, client, faults):
@@ -78,8 +89,10 @@ def test_election_on_slow_disks_takes_few_terms(seed):
     run(World(Settings(seed)), scenario)
 
 
-def run_with_users(scenario):
+def run_with_users(scenario, *, has_fast_disks=False):
     async def prepared(world):
+        for host in world.hosts.values():
+            host.inline = has_fast_disks
         await world.start()
         await world.wait_leader()
         async with trio.open_nursery() as nursery:

@@ -2,7 +2,7 @@
 
 Each write has a sequence number. The thread reports its completion with `TrioToken.run_sync_soon`, and only then are
 the messages sent that waited for it. Writes complete in order, so number n covers every write up to n. While the disk
-is idle and fast enough, a small write is synced at once in the event loop instead (`Committer.commit_now`).
+of a single node is idle and fast enough, a small write is synced in the event loop instead (`Committer.commit_now`).
 
 A failure in the thread, or while its result is handled, goes to the replica's loop, which ends the node.
 """

@@ -42,7 +42,7 @@ from bankd.server.turns.ticks import NEVER_NS
 from bankd.server.turns.turns import EffectHandler, Turns
 
 INLINE_CALLS_MAX: Final = 1
-# These limits say how long a sync may block the event loop. If recent syncs took longer on average, the write is handed
+# How long a sync may block the event loop of a single node. If recent syncs took longer on average, the write is handed
 # to the log's writer thread. That hand-over and the way back cost as much CPU time as the rest of a transfer.
 SYNC_S_MAX_ALONE: Final = 0.005  # For a single call: half of the shortest heartbeat interval.
 SYNC_S_MAX_BUSY: Final = 0.001  # For when other calls could be served in that time.
@@ -210,11 +210,18 @@ class ReplicaLoop:
         return effects
 
     def write(self, effects: Effects) -> None:
-        """Pass this turn's log writes to the disk. A sync may block the event loop longer if no other work waits."""
-        calls = self.replica.waiting_calls + len(effects.replies) + self.forwarded.waiting
-        is_busy = (calls > INLINE_CALLS_MAX and not self._defers_clients) or self.replica.raft.confirms_reads
+        """Pass this turn's log writes to the disk."""
         for persist in effects.persists:
-            self.disk.submit(persist, SYNC_S_MAX_BUSY if is_busy else SYNC_S_MAX_ALONE)
+            self.disk.submit(persist, self._sync_s_max(effects))
+
+    def _sync_s_max(self, effects: Effects) -> float:
+        """Return how long a sync may block the event loop. It may take longer if no other work waits."""
+        # A fast disk can hang from one sync to the next. A node with peers must then still replicate, answer stale
+        # reads, and report its disk (V2). A node that is joining knows no members yet.
+        if len(self.replica.raft.configuration.members) != 1:
+            return 0.0
+        calls = self.replica.waiting_calls + len(effects.replies)
+        return SYNC_S_MAX_BUSY if calls > INLINE_CALLS_MAX and not self._defers_clients else SYNC_S_MAX_ALONE
 
     def tick_at(self, at_ns: int) -> None:
         # Never postpone the timer. Under load, a turn may count a due tick and ask for the next one before trio has

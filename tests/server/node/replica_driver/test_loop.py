@@ -123,16 +123,12 @@ async def test_loop_waits_longer_for_a_sync_while_no_other_call_waits():
     assert committer.waits_s_max[-1] == SYNC_S_MAX_BUSY
 
 
-async def test_calls_that_are_answered_or_forwarded_count_when_a_sync_is_chosen():
+async def test_calls_that_are_answered_count_when_a_sync_is_chosen():
     outside = Nowhere()
     loop, committer = make(outside)
     for _ in range(TICKS):
         loop.post_now([TICKED])
-    write = [WriteCall(name, create(name), raw_of(create(name)), deadline_ns=2**62) for name in ("a", "b")]
-    loop.post_now([CALL, Calls(write[:1])])
-    assert committer.waits_s_max[-1] == SYNC_S_MAX_BUSY
-    loop.forwarded.waiting = 1
-    loop.post_now([Calls(write[1:])])
+    loop.post_now([CALL, Calls([WriteCall("a", create("a"), raw_of(create("a")), deadline_ns=2**62)])])
     assert committer.waits_s_max[-1] == SYNC_S_MAX_BUSY
 
 
