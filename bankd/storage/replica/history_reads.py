@@ -20,7 +20,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import groupby, islice
-from typing import Final, Protocol
+from typing import Any, Final, Protocol
 
 import attrs
 
@@ -67,6 +67,7 @@ from bankd.storage.history.reader import HistoryReader
 from bankd.storage.history.reference_index import ReferenceIndex
 from bankd.storage.replica.history_search import Passed, Search
 from bankd.storage.replica.jobs import Work, io_step, run_steps
+from bankd.storage.replica.kept_amounts import KeptAmounts
 from bankd.storage.replica.reversed_ids import ReversedIds
 from bankd.storage.replica.spilled_balances import balances_before
 from bankd.storage.replica.spilled_payments import read_payments
@@ -106,6 +107,7 @@ class HistoryFiles:
     references: ReferenceIndex = attrs.field(factory=ReferenceIndex)
     reversed_ids: ReversedIds = attrs.field(factory=ReversedIds)
     gives_way: bool = False  # whether to pause for writes, which compete with a reading thread for the GIL
+    kept_amounts: KeptAmounts = attrs.field(factory=KeptAmounts)
     files: tuple[HistoryFile, ...] = attrs.field(  # of transfers
         init=False, default=attrs.Factory(lambda own: of_kind(own.listed, RowKind.TRANSFERS), takes_self=True)
     )
@@ -129,6 +131,11 @@ class HistoryFiles:
 
     def reader_of(self, row: int) -> HistoryReader:
         return self.reader(row // self.file_rows)
+
+    def amounts_and_statuses(self, row: int, blocks: int) -> tuple[Any, bytes, bool]:
+        """Return two columns of some blocks, from the one with this row on, and whether they were in memory."""
+        reader = self.reader_of(row)
+        return self.kept_amounts.read(self.files[row // self.file_rows], reader, reader.block_rows(row).start, blocks)
 
     def reference_segment(self, row: int) -> Segment | None:
         """Return the segment of the index by reference that covers this row, if there is a usable one."""

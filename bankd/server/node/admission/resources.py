@@ -187,6 +187,12 @@ class Resources:
         return self.memory.update(memory.left_bytes, total_bytes // MEMORY_LEFT_SHARE)
 
 
+def spare_bytes(memory: Memory) -> int:
+    """Return how much more memory a node can use before it is low, or 0."""
+    low_bytes = MEMORY_LOW * (memory.used_bytes + memory.left_bytes) / MEMORY_LEFT_SHARE
+    return max(memory.left_bytes - int(low_bytes), 0)
+
+
 def refusal_of_writes(
     leader_id: NodeId, configuration: Configuration, connected: Collection[NodeId], short_of: Mapping[NodeId, str]
 ) -> Refusal | None:

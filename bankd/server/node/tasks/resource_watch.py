@@ -17,10 +17,12 @@ from bankd.core.replica import refusals
 from bankd.core.replica.events import RoomForWrites
 from bankd.core.versions import HISTORY_SINCE
 from bankd.errors import Refusal
-from bankd.server.node.admission.resources import REFUSALS, Resource, refusal_of_writes
+from bankd.server.node.admission.resources import REFUSALS, Resource, refusal_of_writes, spare_bytes
 from bankd.server.node.io.environment import Environment
 from bankd.server.node.replica_driver.node import Node
 from bankd.server.node.replica_driver.timeline import EventKind
+from bankd.server.process.memory import Memory
+from bankd.storage.replica.kept_amounts import KeptAmounts
 from bankd.types import NodeId
 
 log = logging.getLogger("bankd.node.supply_watch")
@@ -44,6 +46,8 @@ async def watch_resources(config: Config, environment: Environment, node: Node) 
     async with aclosing(periodic(CHECK_INTERVAL_S)) as checks:
         async for _ in checks:
             free_bytes, memory = await environment.read_resources(config.node.data_dir, config.limits.memory_bytes)
+            if memory is not None:
+                memory = _limit_kept_amounts(node.snapshot_manager.history.kept_amounts, memory)
             # Each `update_` method returns whether there is a change to report.
             if resources.update_disk(free_bytes, _due_history_bytes(node)):
                 log.warning(
@@ -71,6 +75,16 @@ async def watch_resources(config: Config, environment: Environment, node: Node) 
                 # Go round the candidates in the order of their names, so that each one gets its turn.
                 successor = next((peer for peer in candidates if peer > successor), candidates[0])
                 await node.transfer_leadership(config.raft.election_timeout_s, successor)
+
+
+def _limit_kept_amounts(kept: KeptAmounts, memory: Memory) -> Memory:
+    """Let searches keep only what the node can spare before its memory is low, and return the corrected measurement.
+
+    What they keep counts as free, because the node drops it when it needs it. So it never causes a refusal of writes.
+    """
+    memory = Memory(memory.used_bytes - kept.size_bytes, memory.left_bytes + kept.size_bytes)
+    kept.limit(spare_bytes(memory))
+    return memory
 
 
 def _due_history_bytes(node: Node) -> int:

@@ -5,10 +5,11 @@ go on.
 import pytest
 import trio
 
+from bankd.core.ledger.spilled import HistoryFile
 from bankd.server.node.admission.resources import HYSTERESIS, Resource, Resources, clients_shortage
 from bankd.server.node.monitor.health import Health
 from bankd.server.node.replica_driver.view import node_status
-from bankd.server.node.tasks.resource_watch import TRANSFER_INTERVAL_S
+from bankd.server.node.tasks.resource_watch import CHECK_INTERVAL_S, TRANSFER_INTERVAL_S
 from bankd.server.process.memory import Memory
 from bankd.storage.replica.manager import Fit
 from bankd.types import LINEARIZABLE, Stale
@@ -190,3 +191,17 @@ async def test_cluster_without_room_elects_leaders_and_reads(world, resource, wh
     caller = await world.dial(await world.wait_leader(other_than=leader))
     assert await reason(caller, Method.GET_BALANCE, codec.encode_get_balance("a", LINEARIZABLE)) == ""
     assert await reason(caller, Method.CREATE_ACCOUNT, create("b")) == why
+
+
+@in_world()
+async def test_node_drops_the_amounts_that_searches_keep_before_they_cause_a_shortage(world):
+    await world.start()
+    leader = await world.wait_leader()
+    kept = world.node(leader).snapshot_manager.history.kept_amounts
+    for number in range(4):
+        kept._columns_of(HistoryFile(bytes([number]), 0, number), rows=10**5)  # 0.9 MB each
+    # Of 12 MB, a node is low with less than 6 MB left, and short with less than 4 MB.
+    for left_mb, kept_mb in (7, 3.6), (5.5, 2.7), (3.4, 0):
+        world.hosts[leader].memory = Memory(used_bytes=int((12 - left_mb) * 10**6), left_bytes=int(left_mb * 10**6))
+        await trio.sleep(CHECK_INTERVAL_S)
+        assert (kept.size_bytes, node_status(world.node(leader)).shortages) == (kept_mb * 10**6, ())
