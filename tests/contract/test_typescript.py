@@ -122,8 +122,9 @@ def test_its_files_import_each_other_in_no_circle():
 
 
 @pytest.mark.usefixtures("typescript")
-def test_the_client_passes_its_own_tests():
-    run("node", "--test", "build/client.test.mjs")
+@pytest.mark.parametrize("subject", ["client", "every_method"])
+def test_the_client_passes_its_own_tests(subject):
+    run("node", "--test", f"build/{subject}.test.mjs")
 
 
 @pytest.mark.usefixtures("typescript")

@@ -1,4 +1,10 @@
-/** Check what programs pass before anything is sent: those in JavaScript have no compiler for it. */
+/**
+ * Copy and check what programs pass before anything is sent: those in JavaScript have no compiler for it.
+ *
+ * A method takes each argument once, before its first `await`, and then works only with the copy. The program may change its object while the
+ * call is under way, and a getter may return another value each time. The copy is made by name, because a spread leaves out the getters of a
+ * class: a refund would lose its `txId`, and a retry would pay again.
+ */
 
 import { randomUUID } from 'node:crypto';
 import { inspect, types } from 'node:util';
@@ -31,24 +37,69 @@ const MAY_HOLD_TOKEN = new RegExp(`${TOKEN.source}|\\btoken'?[:=]|//.*@`);
 // What a text has in place of a value that was not there. All payments with such an id would count as the same one.
 const NOT_A_VALUE = /(?<![A-Za-z])(undefined|null|NaN)(?![A-Za-z])|\[object \w+\]/;
 
-/** Returns `value`, an object without other fields than these. A misspelt one would count as left out. */
+/** Returns a copy of `value`, an object without other fields than these. A misspelt one would count as left out. */
 export function withFields<T extends object>(name: string, value: T, fields: Fields<T>, ignored: readonly string[] = []): T {
   for (const field in object(name, value)) {
     if (!Object.hasOwn(fields, field) && !ignored.includes(field)) {
       throw new TypeError(`${name} cannot have a field "${field}". It can have: ${Object.keys(fields).join(', ')}`);
     }
   }
+  const copy = {} as T;
   for (const field in fields) {
-    if (!fields[field] && field in value && value[field] === undefined) {
-      throw new TypeError(`${field} is undefined. Give it a value, or leave the field out`);
-    }
+    const given = value[field];
+    if (given !== undefined) copy[field] = copyOfField(field, given) as typeof given;
+    else if (!fields[field] && field in value) throw new TypeError(`${field} is undefined. Give it a value, or leave the field out`);
   }
-  return value;
+  // One method of the client passes inner options to another one under symbols.
+  for (const key of Object.getOwnPropertySymbols(value) as (keyof T)[]) copy[key] = value[key];
+  return copy;
+}
+
+/** Returns a copy of an object whose fields are checked later. It has the object's own fields, and those `known` ones that it inherits. */
+export function unchecked<T extends object>(name: string, value: T, known: readonly string[]): T {
+  const fields = new Set([...Object.keys(object(name, value)), ...known.filter((field) => field in value)]);
+  return Object.fromEntries(Array.from(fields, (field) => [field, copyOfField(field, value[field as keyof T])])) as T;
+}
+
+/**
+ * Copy the value of a field. A `signal` and a `logger` must stay the program's own objects. Other objects, such as a leg or a prefix, are
+ * copied by the check that knows their fields.
+ */
+function copyOfField(field: string, value: unknown): unknown {
+  if (typeof value !== 'object' || value === null) return value;
+  if (field === 'labels') return Object.fromEntries(labelPairs(field, value));
+  if (field === 'read') return unchecked(field, value, ['maxAgeMs', 'atLeast']);
+  if (field === 'kinds' || Array.isArray(value)) return many(field, value as Iterable<unknown>, (item) => item);
+  return types.isDate(value) ? new Date(value.getTime()) : value;
 }
 
 export function object<T>(name: string, value: T): T & object {
   if (typeof value !== 'object' || value === null) throw new TypeError(`${name} must be an object, not ${shown(value)}`);
+  // A Promise has no fields, so all options would count as left out, and a refund would pay back everything.
+  if (isThenable(value)) throw new TypeError(`${name} must not be a Promise: await it first`);
   return value;
+}
+
+function isThenable(value: unknown): boolean {
+  return typeof (value as Partial<PromiseLike<unknown>> | null | undefined)?.then === 'function';
+}
+
+/**
+ * The pairs of an object whose keys the program chooses. A class also has methods and other helpers, so an inherited property counts only if
+ * its value `fits`, or is a Promise, which the check of the values then refuses.
+ */
+export function pairs(name: string, value: unknown, fits: (inherited: unknown) => boolean): [string, unknown][] {
+  const given = object(name, value) as Readonly<Record<string, unknown>>;
+  const inheritedKeys = new Set<string>();
+  for (let parent = Object.getPrototypeOf(given); parent !== null && parent !== Object.prototype; parent = Object.getPrototypeOf(parent)) {
+    for (const key of Object.getOwnPropertyNames(parent)) if (!Object.hasOwn(given, key)) inheritedKeys.add(key);
+  }
+  const found = Object.entries(given);
+  for (const key of inheritedKeys) {
+    const inherited = given[key];
+    if (fits(inherited) || isThenable(inherited)) found.push([key, inherited]);
+  }
+  return found;
 }
 
 export function text(name: string, value: unknown): string {
@@ -66,11 +117,15 @@ export function day(name: string, value: unknown): string {
 
 /** Returns a copy. With `mayRemove` a value may be null, which becomes ''. */
 export function labels(name: string, value: unknown, mayRemove = false): Labels {
-  // A Map has no entries that `Object.entries` would find, so its labels would be dropped.
+  const given = labelPairs(name, value);
+  if (given.some(([key]) => key === '__proto__')) throw new RangeError(`${name} cannot have the key __proto__, which objects do not keep`);
+  return Object.fromEntries(given.map(([key, one]) => [text(`a key of ${name}`, key), one === null && mayRemove ? '' : text(`label ${shown(key)}`, one)]));
+}
+
+function labelPairs(name: string, value: unknown): [string, unknown][] {
+  // The entries of a Map are no properties, so its labels would be dropped.
   if (Symbol.iterator in object(name, value)) throw new TypeError(`${name} must be an object such as { tier: 'gold' }, not ${shown(value)}`);
-  const pairs = Object.entries(value as object);
-  if (pairs.some(([key]) => key === '__proto__')) throw new RangeError(`${name} cannot have the key __proto__, which objects do not keep`);
-  return Object.fromEntries(pairs.map(([key, one]) => [text(`a key of ${name}`, key), one === null && mayRemove ? '' : text(`label ${shown(key)}`, one)]));
+  return pairs(name, value, (inherited) => typeof inherited === 'string' || inherited === null);
 }
 
 /** Returns the check for a value that must be one of these. */
@@ -143,7 +198,7 @@ export function many<T, Checked>(name: string, values: Iterable<T>, one: (value:
   if (typeof values !== 'object' || values === null || !(Symbol.iterator in values)) {
     throw new TypeError(`${name} must be an array or another iterable, not ${shown(values)}`);
   }
-  return Array.from(values, (value) => one(value));
+  return Array.from(object(name, values), (value) => one(value));
 }
 
 export function readOptions(read: ReadMode = 'linearizable'): MessageInitShape<typeof ReadOptionsSchema> {

@@ -36,7 +36,7 @@ export function checkTransfer(transfer: TransferRequest, idPrefix: string): Row 
   const fields = check.withFields('transfer', transfer, TRANSFER_FIELDS, RESULT_FIELDS);
   const { from, to, amount, txId = check.makeId(idPrefix), memo = '', reference = '', reverses = '', currency = '', valueDate = '' } = fields;
   const { labels: given = {}, upTo = false, toCeiling = false, sweep = false, force = false } = fields;
-  const { asked } = fields as { asked?: unknown }; // in a result with `upTo` or `toCeiling`, the amount is what it moved
+  const { asked } = transfer as { asked?: unknown }; // in a result with `upTo` or `toCeiling`, the amount is what it moved
   return {
     txId: check.newId('txId', txId),
     from: check.text('from', from),

@@ -44,10 +44,10 @@ export class Caller {
   readonly #underWay = new Set<Promise<unknown>>();
   #closed = false;
 
-  constructor(addresses: string | readonly string[], options: BankClientOptions) {
+  constructor(addresses: string | readonly string[], given: BankClientOptions) {
     const parsed = parseAddresses(addresses);
-    if (typeof options === 'string') throw new TypeError('options must be an object such as { token }, not a string');
-    withFields('options', options, CLIENT_FIELDS);
+    if (typeof given === 'string') throw new TypeError('options must be an object such as { token }, not a string');
+    const options = withFields('options', given, CLIENT_FIELDS);
     this.timeoutMs = parseTimeout(options.timeoutMs ?? TIMEOUT_MS);
     this.idPrefix = parseIdPrefix(options.idPrefix ?? '');
     this.#token = options.token;

@@ -34,7 +34,7 @@ import {
 } from './conditions.js';
 import { AccountTakenError, BankError, HoldNotFoundError, IdConflictError, invalid, outcomeUnknown, toError, TransferNotFoundError, unreadable } from './errors.js';
 import { explained, LIMITED, type Hinted } from './explanations.js';
-import { alone, HOLDS_FIELDS, readHold, readHoldsPage, toPlaced } from './holds.js';
+import { alone, HOLDS_FIELDS, readHold, readHoldsPage, takeAlone, toPlaced } from './holds.js';
 import type { Alone, Hold, HoldConditions, HoldsPage, PlacedHold, RecordedHold } from './holds.js';
 import { legs, NEVER } from './legs.js';
 import type { CaptureFields, CurrencyFields, ExtendFields, HoldFields, HoldName, Leg, ReleaseFields, ReserveFields, UpdateFields } from './legs.js';
@@ -74,7 +74,7 @@ import {
   type TransfersPage,
 } from './results.js';
 import { Charge, needsPlainLegs } from './excess.js';
-import { checkId, checkPrefix, findSources, mayBeRetry, SETTLE_FIELDS, recordedLegs, settlingLegs, SPEND_REQUEST_FIELDS, withClosed, withLeftOut } from './spending.js';
+import { checkId, checkPrefix, findSources, mayBeRetry, SETTLE_FIELDS, recordedLegs, settlingLegs, SPEND_REQUEST_FIELDS, takeReservation, withClosed, withLeftOut } from './spending.js';
 import type { ReserveRequest, SettleRequest, SpendRequest, WaterfallRequest } from './spending.js';
 import {
   checkTransaction,
@@ -98,6 +98,8 @@ const PAGE_SIZE = 1000;
  * A client of one cluster, through its gateways. Make one and share it: it holds one connection to the gateway that it uses, and goes to
  * the next when that one fails. Every method rejects with a `BankError`, or with a `TypeError` or `RangeError` for a wrong argument, before
  * anything is sent.
+ *
+ * A method reads its arguments once, when it is called, so the program may change them afterwards. The getters of a class count as fields.
  */
 export class BankClient {
   readonly #caller: Caller;
@@ -209,8 +211,8 @@ export class BankClient {
 
   /** The sum of some or all balances, for each currency, at one place in the log. */
   async sumBalances(conditions: SumConditions = {}): Promise<Sums> {
-    const { read, timeoutMs, signal } = check.withFields('conditions', conditions, SUM_FIELDS);
-    const request = create(SumBalancesRequestSchema, { ...toSelection(conditions), read: check.readOptions(read) });
+    const { read, timeoutMs, signal, ...which } = check.withFields('conditions', conditions, SUM_FIELDS);
+    const request = create(SumBalancesRequestSchema, { ...toSelection(which), read: check.readOptions(read) });
     const { sums, index } = await checkExpiresBefore(request, this.#caller.call(LedgerService.method.sumBalances, request, { timeoutMs, signal }));
     return {
       sums: sums.map(({ currency, balance, accounts, held, incoming, available }) => {
@@ -264,8 +266,11 @@ export class BankClient {
    * 1000. A node of an older version cannot read past balances: if the bank changes meanwhile, the list goes on with
    * newer balances, and the process emits a warning.
    */
-  async *listAccounts(conditions: AccountConditions = {}): AsyncGenerator<Account, void, void> {
-    check.withFields('conditions', conditions, ACCOUNTS_FIELDS);
+  listAccounts(conditions: AccountConditions = {}): AsyncGenerator<Account, void, void> {
+    return iterate(conditions, ACCOUNTS_FIELDS, (taken) => this.#listAccounts(taken));
+  }
+
+  async *#listAccounts(conditions: AccountConditions): AsyncGenerator<Account, void, void> {
     let page = await this.getAccountsPage({ ...conditions, limit: PAGE_SIZE });
     const atIndex = page.index;
     let isOneMoment = true;
@@ -285,10 +290,10 @@ export class BankClient {
    * first page as `atIndex`. A node of an older version ignores `atIndex`, and answers with another `index`.
    */
   async getAccountsPage(conditions: AccountConditions & { limit?: number | undefined; atIndex?: bigint | undefined } = {}): Promise<AccountsPage> {
-    const { after = '', limit = 100, atIndex = 0n, read, timeoutMs, signal } = check.withFields('conditions', conditions, ACCOUNTS_PAGE_FIELDS);
+    const { after = '', limit = 100, atIndex = 0n, read, timeoutMs, signal, ...which } = check.withFields('conditions', conditions, ACCOUNTS_PAGE_FIELDS);
     const request = create(ListAccountsRequestSchema, {
       after: check.text('after', after),
-      ...toSelection(conditions),
+      ...toSelection(which),
       limit: check.limit(limit),
       atIndex: check.logIndex('atIndex', atIndex),
       read: check.readOptions(read),
@@ -304,8 +309,11 @@ export class BankClient {
    * The history of an account, or of all. It ends with the last transfer that was recorded when the first page was read. `timeoutMs` is for each
    * page of 1000. Rejects with an `AccountNotFoundError`.
    */
-  async *listTransfers(conditions: TransferConditions = {}): AsyncGenerator<ListedTransfer, void, void> {
-    check.withFields('conditions', conditions, TRANSFERS_FIELDS);
+  listTransfers(conditions: TransferConditions = {}): AsyncGenerator<ListedTransfer, void, void> {
+    return iterate(conditions, TRANSFERS_FIELDS, (taken) => this.#listTransfers(taken));
+  }
+
+  async *#listTransfers(conditions: TransferConditions): AsyncGenerator<ListedTransfer, void, void> {
     let pageToken = '';
     do {
       const page = await this.getTransfersPage({ ...conditions, pageToken, limit: PAGE_SIZE });
@@ -346,8 +354,11 @@ export class BankClient {
    * If a restore has gone back to before its position, it emits one process warning with the code 'BANK_RESTORED', and
    * continues. To act on that, use `getChangesPage` and the `rollback` of its pages.
    */
-  async *watch(conditions: ChangeConditions = {}): AsyncGenerator<Change, void, void> {
-    check.withFields('conditions', conditions, CHANGES_FIELDS);
+  watch(conditions: ChangeConditions = {}): AsyncGenerator<Change, void, void> {
+    return iterate(conditions, CHANGES_FIELDS, (taken) => this.#watch(taken));
+  }
+
+  async *#watch(conditions: ChangeConditions): AsyncGenerator<Change, void, void> {
     const { signal } = conditions;
     const nextPage = async (from: { after?: string; waitMs?: number }) => {
       const page = await this.getChangesPage({ ...conditions, ...from, limit: PAGE_SIZE });
@@ -372,12 +383,9 @@ export class BankClient {
    * yet, the bank waits for one: `waitMs` and at most 30 seconds, which `timeoutMs` does not include.
    */
   async getChangesPage(conditions: ChangeConditions & { limit?: number | undefined; waitMs?: number | undefined } = {}): Promise<ChangesPage> {
-    const { account, after = '', limit = 100, waitMs = 0, read, timeoutMs = this.#caller.timeoutMs, signal } = check.withFields(
-      'conditions',
-      conditions,
-      CHANGES_PAGE_FIELDS,
-    );
-    if (conditions.after === '') throw new TypeError("after is empty: '0' is the beginning of the bank. Leave it out for what comes from now on");
+    const taken = check.withFields('conditions', conditions, CHANGES_PAGE_FIELDS);
+    const { account, after = '', kinds, limit = 100, waitMs = 0, read, timeoutMs = this.#caller.timeoutMs, signal } = taken;
+    if (taken.after === '') throw new TypeError("after is empty: '0' is the beginning of the bank. Leave it out for what comes from now on");
     const [bare, suffix] = splitSuffix(check.text('after', after));
     const request = create(ListChangesRequestSchema, {
       ...(account !== undefined && { account: { id: check.text('account', account) } }),
@@ -385,7 +393,7 @@ export class BankClient {
       afterSuffix: suffix,
       withSuffix: true,
       limit: check.limit(limit),
-      kinds: toKinds(conditions.kinds),
+      kinds: toKinds(kinds),
       waitMs: check.whole('waitMs', waitMs, 0, WAIT_MS_MAX),
       read: check.readOptions(read),
     });
@@ -574,8 +582,8 @@ export class BankClient {
         if (!(error instanceof TransferNotFoundError)) throw error;
         throw toError({ code: 'NOT_FOUND', reason: 'HOLD_NOT_FOUND', message: `no reservation has the id ${hold}`, retryable: false, metadata: { hold } });
       });
-    // A result that is not `ok` may only mean that its answer was lost.
-    const recorded = typeof reservation === 'string' ? await read(reservation) : check.object('the reservation', reservation).ok ? reservation : await read(reservation.txId);
+    const taken = takeReservation(reservation);
+    const recorded = typeof taken === 'string' ? await read(taken) : taken;
     check.flag('force', force);
     const charge = check.flag('beyondHold', beyondHold) ? new Charge(recorded, amount, force, Boolean(fields.reference)) : undefined;
     const reads = {
@@ -600,7 +608,7 @@ export class BankClient {
    * `upTo`, its `amount` says how much was reserved, and its state is 'empty' if that is nothing. It rejects as `submit` does.
    */
   async hold(request: Alone<HoldFields>, options: CallOptions = {}): Promise<PlacedHold> {
-    const { legs: [row], repeated } = await this.submit(alone(request, legs.hold), options);
+    const { legs: [row], repeated } = await this.submit(alone(takeAlone('hold', request), legs.hold), options);
     return toPlaced({ ...row!, repeated });
   }
 
@@ -609,7 +617,7 @@ export class BankClient {
    * a row of the kind 'extend'. Rejects with a `HoldNotOpenError`, `TooManyHoldExtensionsError` or `HoldNotFoundError`, and as `hold` does.
    */
   async extendHold(hold: HoldName | string, request: Alone<ExtendFields>, options: CallOptions = {}): Promise<SentTransfer> {
-    return this.#changeHold(hold, options, (named) => alone(request, (fields) => legs.extend(named, fields)));
+    return this.#changeHold(legs.extend, hold, takeAlone('extend', request), options);
   }
 
   /**
@@ -617,12 +625,12 @@ export class BankClient {
    * first answer, even after the hold has ended. Rejects with a `HoldNotOpenError`, `HoldExceededError` or `HoldNotFoundError`, and as `submit` does.
    */
   async capture(hold: HoldName | string, request: Alone<CaptureFields> = {}, options: CallOptions = {}): Promise<SentTransfer> {
-    return this.#changeHold(hold, options, (named) => alone(request, (fields) => legs.capture(named, fields)));
+    return this.#changeHold(legs.capture, hold, takeAlone('capture', request), options);
   }
 
   /** Give `amount` of a hold back to its source, or all that is held. `released` says how much it was. Otherwise it works like `capture`. */
   async release(hold: HoldName | string, request: Alone<ReleaseFields> = {}, options: CallOptions = {}): Promise<SentTransfer> {
-    return this.#changeHold(hold, options, (named) => alone(request, (fields) => legs.release(named, fields)));
+    return this.#changeHold(legs.release, hold, takeAlone('release', request), options);
   }
 
   /** A hold with its rows, whether it is open, has ended or was refused. `null`: no hold has this id as of now. */
@@ -634,8 +642,12 @@ export class BankClient {
    * The holds that have not ended, in the order of their ids. Each page of 1000 is read at its own moment, and has
    * `timeoutMs`.
    */
-  async *listHolds(conditions: HoldConditions = {}): AsyncGenerator<Hold, void, void> {
-    let { after = '' } = check.withFields('conditions', conditions, HOLDS_FIELDS);
+  listHolds(conditions: HoldConditions = {}): AsyncGenerator<Hold, void, void> {
+    return iterate(conditions, HOLDS_FIELDS, (taken) => this.#listHolds(taken));
+  }
+
+  async *#listHolds(conditions: HoldConditions): AsyncGenerator<Hold, void, void> {
+    let { after = '' } = conditions;
     do {
       const page = await this.getHoldsPage({ ...conditions, after, limit: PAGE_SIZE });
       yield* page.holds;
@@ -682,10 +694,15 @@ export class BankClient {
     return found;
   }
 
-  async #changeHold(hold: HoldName | string, options: CallOptions, transaction: (hold: HoldName) => TransactionRequest): Promise<SentTransfer> {
+  async #changeHold<Fields extends object>(
+    makeLeg: (hold: HoldName, fields: Fields) => Leg,
+    hold: HoldName | string,
+    request: Alone<Fields>,
+    options: CallOptions,
+  ): Promise<SentTransfer> {
     const left = this.#countdown(check.withFields('options', options, CALL_FIELDS));
     const named = typeof hold === 'string' ? await readHold(this.#caller, hold, left()) : hold;
-    const { legs: [row], repeated } = await this.submit(transaction(named), left());
+    const { legs: [row], repeated } = await this.submit(alone(request, (fields) => makeLeg(named, fields)), left());
     return { ...row!, repeated };
   }
 
@@ -704,6 +721,24 @@ export class BankClient {
   #countdown({ timeoutMs = this.#caller.timeoutMs, signal }: CallOptions): () => CallOptions {
     const end = performance.now() + parseTimeout(timeoutMs);
     return () => ({ timeoutMs: Math.max(end - performance.now(), 1), signal });
+  }
+}
+
+/**
+ * Make an iterator that has a copy of the conditions as they are now. A generator alone would read them only at its first `next()`. That call
+ * is still the one that rejects if they are wrong, so that a `try` around the loop catches every error.
+ */
+function iterate<Conditions extends object, Item>(
+  conditions: Conditions,
+  fields: check.Fields<Conditions>,
+  generate: (taken: Conditions) => AsyncGenerator<Item, void, void>,
+): AsyncGenerator<Item, void, void> {
+  try {
+    return generate(check.withFields('conditions', conditions, fields));
+  } catch (error) {
+    return (async function* () {
+      throw error;
+    })();
   }
 }
 

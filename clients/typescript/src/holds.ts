@@ -6,7 +6,7 @@ import * as check from './arguments.js';
 import type { Caller } from './calls.js';
 import { READ_FIELDS, type ReadCallOptions } from './conditions.js';
 import { unreadable } from './errors.js';
-import type { Leg } from './legs.js';
+import { fieldsOf, type Leg } from './legs.js';
 import { GetHoldRequestSchema, LedgerService, ListHoldsRequestSchema, type Hold as HoldMessage } from './pb/bankd/pb/ledger_pb.js';
 import type { AsOf, InCurrency, SentTransfer, Transfer } from './results.js';
 import type { TransactionRequest } from './transactions.js';
@@ -65,8 +65,14 @@ export type Alone<Fields> = Fields & Pick<TransactionRequest, 'txId' | 'labels'>
 
 export const HOLDS_FIELDS: check.Fields<HoldConditions> = { ...READ_FIELDS, account: false, after: false };
 
+/** Copy the request for a transaction that has only a leg of this kind. */
+export function takeAlone<Request extends object>(kind: Leg['kind'], request: Request): Request {
+  return check.unchecked('the request', request, [...fieldsOf(kind), 'txId', 'labels']);
+}
+
+/** The transaction for a request that `takeAlone` has copied. */
 export function alone<Fields extends object>(request: Alone<Fields>, makeLeg: (fields: Fields) => Leg): TransactionRequest {
-  const { txId, labels, ...fields } = check.object('the request', request);
+  const { txId, labels, ...fields } = request;
   return { legs: [makeLeg(fields as Fields)], labels, ...('txId' in request && { txId: txId! }) }; // an undefined one is refused later
 }
 

@@ -188,21 +188,22 @@ const NOTES = { memo: check.text, reference: check.text, valueDate: check.day };
 const SETTINGS = { floor: check.money, ceiling: check.money, state: check.oneOf(ACCOUNT_STATES), velocity: checkLimits, spendUntil: end };
 const MONEY = { from: check.text, to: check.text, amount: check.money, currency: check.text };
 const RULES: Readonly<Record<Leg['kind'], Readonly<Record<string, Rule>>>> = {
-  transfer: { ...MONEY, reverses: check.text, upTo: check.flag, sweep: check.flag, toCeiling: check.flag, force: check.flag, continues: check.flag, atMost: check.money },
-  hold: { ...MONEY, expiresInMs: lifetime, upTo: check.flag, force: check.flag, continues: check.flag, atMost: check.money },
-  capture: { hold: check.text, ...MONEY, final: check.flag, force: check.flag, beyondHold: check.flag },
-  extend: { hold: check.text, ...MONEY, expiresInMs: lifetime },
-  release: { hold: check.text, ...MONEY },
-  open: { account: check.text, ...SETTINGS, labels: check.labels, currency: check.text, existOk: check.flag },
-  update: { account: check.text, ...SETTINGS, labels: (name, value) => check.labels(name, value, true) },
-  check: { account: check.text, balanceMin: check.money, balanceMax: check.money, availableMin: check.money, availableMax: check.money },
-  currency: { currency: check.text, exponent: (name, value) => check.whole(name, value, 0, 9), isDefault: check.flag },
-  close_period: { lastDay: check.day },
+  transfer: { ...MONEY, reverses: check.text, upTo: check.flag, sweep: check.flag, toCeiling: check.flag, force: check.flag, continues: check.flag, atMost: check.money, ...NOTES },
+  hold: { ...MONEY, expiresInMs: lifetime, upTo: check.flag, force: check.flag, continues: check.flag, atMost: check.money, ...NOTES },
+  capture: { hold: check.text, ...MONEY, final: check.flag, force: check.flag, beyondHold: check.flag, ...NOTES },
+  extend: { hold: check.text, ...MONEY, expiresInMs: lifetime, ...NOTES },
+  release: { hold: check.text, ...MONEY, ...NOTES },
+  open: { account: check.text, ...SETTINGS, labels: check.labels, currency: check.text, existOk: check.flag, ...NOTES },
+  update: { account: check.text, ...SETTINGS, labels: (name, value) => check.labels(name, value, true), ...NOTES },
+  check: { account: check.text, balanceMin: check.money, balanceMax: check.money, availableMin: check.money, availableMax: check.money, ...NOTES },
+  currency: { currency: check.text, exponent: (name, value) => check.whole(name, value, 0, 9), isDefault: check.flag, ...NOTES },
+  close_period: { lastDay: check.day, ...NOTES },
 };
 const REQUIRED: Readonly<Record<Leg['kind'], readonly string[]>> = {
   transfer: ['from', 'to', 'amount'], open: ['account'], update: ['account'], check: ['account'], currency: ['currency', 'exponent'],
   hold: ['from', 'to', 'amount'], extend: ['hold', 'from', 'to'], capture: ['hold', 'from', 'to'], release: ['hold', 'from', 'to'], close_period: ['lastDay'],
 };
+const FROM_HOLD: readonly string[] = ['hold', 'from', 'to', 'currency'];
 export const SPEND_FIELDS: check.Fields<SpendFields> = { from: true, to: true, amount: true, currency: false, memo: true, reference: true, valueDate: true };
 const kindOf = check.oneOf(Object.keys(RULES) as Leg['kind'][]);
 
@@ -243,18 +244,26 @@ export const legs = {
   closePeriod: (lastDay: string, notes: Notes = {}): Leg => make('close_period', notes, { lastDay }),
 };
 
-function make(kind: Leg['kind'], fields: object, named: object): Leg {
-  return checkLeg({ ...check.object('the fields of a leg', fields), ...named, kind } as Leg);
+/** The fields that a program can give to a leg of this kind. A leg that changes a hold takes its accounts and its currency from that hold. */
+export function fieldsOf(kind: Leg['kind']): string[] {
+  const names = Object.keys(RULES[kind]);
+  return names.includes('hold') ? names.filter((name) => !FROM_HOLD.includes(name)) : names;
 }
 
-function chain<Fields extends SpendFields>(kind: 'transfer' | 'hold', fields: Fields, known: check.Fields<Fields>): Leg[] {
-  const sources = withCaps('from', check.withFields('the fields of the legs', fields, known).from);
+function make(kind: Leg['kind'], fields: object, named: object): Leg {
+  return checkLeg({ ...check.unchecked('the fields of a leg', fields, fieldsOf(kind)), ...named, kind } as Leg);
+}
+
+function chain<Fields extends SpendFields>(kind: 'transfer' | 'hold', given: Fields, known: check.Fields<Fields>): Leg[] {
+  const fields = check.withFields('the fields of the legs', given, known);
+  const sources = withCaps('from', fields.from);
   if (sources.length === 0) throw invalid('NO_SOURCES', 'the list of sources is empty');
   return sources.map(({ account, ...cap }, place) => make(kind, fields, { from: account, ...cap, upTo: place < sources.length - 1, continues: place > 0 }));
 }
 
-function waterfall(fields: WaterfallFields): Leg[] {
-  const { to, amount, upTo = false } = check.withFields('the fields of the legs', fields, { ...SPEND_FIELDS, upTo: false });
+function waterfall(given: WaterfallFields): Leg[] {
+  const fields = check.withFields('the fields of the legs', given, { ...SPEND_FIELDS, upTo: false });
+  const { to, amount, upTo = false } = fields;
   const targets = withCaps('to', to);
   const [first] = targets;
   if (first === undefined) throw invalid('NO_TARGETS', 'the list of targets is empty');
@@ -278,10 +287,9 @@ function withCaps(name: string, accounts: readonly (string | AtMost)[]): { accou
 function ofHold(kind: 'extend' | 'capture' | 'release', hold: HoldName, fields: object): Leg {
   if (typeof hold === 'string') throw new TypeError('a leg needs the hold with its accounts, not only its id: pass { id, from, to }, or what getHold returns');
   const { id, from, to, currency = '' } = check.object('the hold', hold);
-  const named = { hold: id, from, to, currency };
-  const taken = Object.keys(check.object('the fields of a leg', fields)).find((name) => name in named);
+  const taken = Object.keys(check.object('the fields of a leg', fields)).find((name) => FROM_HOLD.includes(name));
   if (taken !== undefined) throw new TypeError(`${kind === 'extend' ? 'an extension' : `a ${kind}`} takes "${taken}" from its hold: leave the field out`);
-  return make(kind, fields, named);
+  return make(kind, fields, { hold: id, from, to, currency });
 }
 
 function lifetime(name: string, value: unknown): number | typeof NEVER {
@@ -305,13 +313,15 @@ function toEndNs(spendUntil: Date | typeof NEVER): bigint {
 
 /** Returns a checked copy. Only notes may be `undefined`, because every other field affects the money. */
 export function checkLeg(leg: Leg): Leg {
-  const { kind: given, ...fields } = check.object('a leg', leg);
-  const kind = kindOf('kind', given);
-  const rules: Readonly<Record<string, Rule>> = { ...RULES[kind], ...NOTES };
+  const kind = kindOf('kind', check.object('a leg', leg).kind);
+  const rules = RULES[kind];
   const checked: Record<string, unknown> = { kind };
-  for (const name of new Set([...REQUIRED[kind], ...Object.keys(fields)])) {
+  const names = new Set([...REQUIRED[kind], ...Object.keys(leg)]);
+  names.delete('kind');
+  for (const name in rules) if (name in leg) names.add(name); // The getters of a class are not among its keys.
+  for (const name of names) {
     if (!Object.hasOwn(rules, name)) throw new TypeError(`a leg '${kind}' cannot have a field "${name}". It can have: ${Object.keys(rules).join(', ')}`);
-    const value = (fields as Record<string, unknown>)[name];
+    const value = (leg as Record<string, unknown>)[name];
     if (value !== undefined || !Object.hasOwn(NOTES, name)) checked[name] = rules[name]!(name, value);
   }
   if (checked['final'] === false && !('amount' in checked)) throw new TypeError('final: false needs an amount: a capture of all leaves nothing to keep open');

@@ -15,6 +15,7 @@ import { legs, NO_END, SPEND_FIELDS, type HoldName, type Leg, type Notes, type R
 import type { CallOptions } from './options.js';
 import { LedgerService, ListAccountsRequestSchema, ListCurrenciesRequestSchema, type Account as AccountMessage } from './pb/bankd/pb/ledger_pb.js';
 import { restated, withNote } from './refusals.js';
+import type { Transfer } from './results.js';
 import { LEGS_MAX, type Transaction, type TransactionRequest } from './transactions.js';
 import { canGive, type LimitUse } from './velocity.js';
 
@@ -182,6 +183,18 @@ function fewer(usable: readonly Source[], amount: bigint): Source[] {
     missing -= canGive(available, velocity).amount ?? missing;
   }
   return funded.slice(0, Math.min(Math.max(needed, SOURCES_USUAL_MAX), LEGS_MAX));
+}
+
+/**
+ * Copy a reservation, or return its id if it must be read. A result that is not `ok` may only mean that its answer was lost. The lists name
+ * the fields that a settlement reads.
+ */
+export function takeReservation(given: Transaction | string): Transaction | string {
+  if (typeof given === 'string') return given;
+  const reservation = check.unchecked('the reservation', given, ['txId', 'ok', 'legs', 'memo', 'reference', 'labels']);
+  if (!reservation.ok) return check.text('txId', reservation.txId);
+  const takeRow = (row: Transfer) => check.unchecked('a leg of the reservation', row, ['kind', 'txId', 'from', 'to', 'currency', 'held', 'atMost', 'reference']);
+  return { ...reservation, legs: check.many('the legs of the reservation', reservation.legs, takeRow) };
 }
 
 /** A leg for each hold, in order. They capture `amount` in all, and release the rest. The last hold is read only if it was placed with too little. */

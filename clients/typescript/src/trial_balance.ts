@@ -60,7 +60,8 @@ const PAST_FIELDS: check.Fields<PastConditions> = { ...SHARED_FIELDS, expiresBef
 const DATED_FIELDS: check.Fields<DatedConditions> = { ...SHARED_FIELDS, timeZone: false };
 const PAGE_SIZE = 1000;
 
-export async function sumBalancesAt(caller: Caller, conditions: PastConditions | DatedConditions): Promise<PastSums> {
+export async function sumBalancesAt(caller: Caller, given: PastConditions | DatedConditions): Promise<PastSums> {
+  const conditions = takeConditions(given);
   if (isDated(conditions)) {
     const { sums, index, provisional } = await byValueDate(caller, conditions);
     return { sums, index, provisional };
@@ -77,7 +78,8 @@ export async function sumBalancesAt(caller: Caller, conditions: PastConditions |
 }
 
 /** The sums come first, and their index fixes the moment for all pages. */
-export async function trialBalance(caller: Caller, conditions: PastConditions | DatedConditions): Promise<TrialBalance> {
+export async function trialBalance(caller: Caller, given: PastConditions | DatedConditions): Promise<TrialBalance> {
+  const conditions = takeConditions(given);
   if (isDated(conditions)) return byValueDate(caller, conditions);
   const { fields, limits } = toRequest(conditions);
   const sums = await sumBalancesAt(caller, conditions);
@@ -95,8 +97,13 @@ export async function trialBalance(caller: Caller, conditions: PastConditions | 
   return { accounts, ...sums };
 }
 
+/** Copy the conditions. Which fields they may have depends on `by`, so that is checked later. */
+function takeConditions(given: PastConditions | DatedConditions): PastConditions | DatedConditions {
+  return check.withFields('conditions', given, { ...PAST_FIELDS, ...DATED_FIELDS });
+}
+
 function isDated(conditions: PastConditions | DatedConditions): conditions is DatedConditions {
-  return check.oneOf(['time', 'value-date'])('by', conditions?.by ?? 'time') === 'value-date';
+  return check.oneOf(['time', 'value-date'])('by', conditions.by ?? 'time') === 'value-date';
 }
 
 /** The turnover of an empty period has the balances. The list of accounts adds their other fields, and selects by labels. */

@@ -79,8 +79,9 @@ const PAGE_SIZE = 1000;
 const DAYS_MAX = 366;
 const DAY_MS = 86_400_000;
 
-export async function turnover(caller: Caller, conditions: TurnoverConditions): Promise<Turnover> {
-  const { timeZone = 'UTC', by = 'value-date', prefix = '', groups, group, daily = false, atIndex = 0n, read, timeoutMs, signal } = check.withFields('conditions', conditions, FIELDS);
+export async function turnover(caller: Caller, given: TurnoverConditions): Promise<Turnover> {
+  const conditions = check.withFields('conditions', given, FIELDS);
+  const { timeZone = 'UTC', by = 'value-date', prefix = '', groups, group, daily = false, atIndex = 0n, read, timeoutMs, signal } = conditions;
   const [since, until] = periodOf(conditions);
   const listsGroups = groups !== undefined && group === undefined;
   if (check.flag('daily', daily) && !listsGroups) throw new TypeError('daily needs groups, and no group');
@@ -174,11 +175,12 @@ function boundariesIn(timeZone: string): (day: number) => { timeNs: bigint; date
 }
 
 function toGroups(groups: NonNullable<TurnoverConditions['groups']>) {
-  const entries = Object.entries(check.object('groups', groups));
+  const entries = check.pairs('groups', groups, Array.isArray);
   if (Symbol.iterator in groups || !entries.every(([, patterns]) => Array.isArray(patterns))) {
     throw new TypeError("groups must have an array of patterns for each name, as in { Customers: ['wallet:*'] }");
   }
-  const made = entries.map(([name, patterns]) => ({ name: check.text('the name of a group', name), patterns: patterns.map((one) => check.text('a pattern', one)) }));
+  const toPattern = (pattern: unknown) => check.text('a pattern', pattern);
+  const made = entries.map(([name, patterns]) => ({ name: check.text('the name of a group', name), patterns: check.many('patterns', patterns as unknown[], toPattern) }));
   return made.length > 0 ? made : [{ name: 'empty', patterns: [] }]; // without any group, the node would list the accounts
 }
 

@@ -31,7 +31,8 @@ export class FakeGateway {
   readonly arrived = new Map<string, number>();
   readonly tokens: string[] = [];
   calls = 0;
-  readonly script: Step[] = [];
+  readonly requests: [path: string, body: Buffer][] = [];
+  readonly script: (Step | undefined)[] = [];
   outcome: number = TransferStatus.COMMITTED_OK;
   available = 5n;
   looksBack = true;
@@ -43,20 +44,22 @@ export class FakeGateway {
   lostPosition = '';
   address = '';
   onCall = () => {};
+  /** Decides about a request for which the script has no step. */
+  refusalOf: (path: string, body: Buffer) => Refuse | undefined = () => undefined;
   onHealthCheck: () => unknown = () => {};
   readonly #server = new Server();
 
   static async start(port = 0): Promise<FakeGateway> {
     const gateway = new FakeGateway();
-    gateway.#serve('/bank.v1.BankService/Transfer', (body) => gateway.#transfer(body));
-    gateway.#serve('/bank.v1.LedgerService/SubmitTransfers', (body) => gateway.#submit(body));
-    gateway.#serve('/bank.v1.LedgerService/SubmitTransactions', (body) => gateway.#submitTransactions(body));
+    gateway.serve('/bank.v1.BankService/Transfer', (body) => gateway.#transfer(body));
+    gateway.serve('/bank.v1.LedgerService/SubmitTransfers', (body) => gateway.#submit(body));
+    gateway.serve('/bank.v1.LedgerService/SubmitTransactions', (body) => gateway.#submitTransactions(body));
     // As a proxy may, or a gateway of another kind.
     for (const method of ['BankService/CreateAccount', 'BankService/GetBalance', 'BankService/GetTransferStatus', 'LedgerService/GetAccount']) {
-      gateway.#serve(`/bank.v1.${method}`, () => Buffer.alloc(0));
+      gateway.serve(`/bank.v1.${method}`, () => Buffer.alloc(0));
     }
-    gateway.#serve('/bank.v1.LedgerService/ListChanges', (body) => gateway.#listChanges(body));
-    gateway.#serve('/bank.v1.LedgerService/ListAccounts', (body) => gateway.#listAccounts(body));
+    gateway.serve('/bank.v1.LedgerService/ListChanges', (body) => gateway.#listChanges(body));
+    gateway.serve('/bank.v1.LedgerService/ListAccounts', (body) => gateway.#listAccounts(body));
     gateway.#serveHealth();
     const bound = await new Promise<number>((resolve, reject) =>
       gateway.#server.bindAsync(`127.0.0.1:${port}`, ServerCredentials.createInsecure(), (error, found) => (error ? reject(error) : resolve(found))),
@@ -77,11 +80,13 @@ export class FakeGateway {
     this.#server.register('/grpc.health.v1.Health/Check', handle, asIs, asIs, 'unary');
   }
 
-  #serve(path: string, answer: (body: Buffer) => Uint8Array): void {
+  /** From now on, `answer` handles this method. */
+  serve(path: string, answer: (body: Buffer) => Uint8Array): void {
     const handle = (call: Call, done: sendUnaryData<Buffer>) => {
       this.calls++;
+      this.requests.push([path, call.request]);
       this.tokens.push(String(call.metadata.get('authorization')[0] ?? ''));
-      const step = this.script.shift();
+      const step = this.script.shift() ?? this.refusalOf(path, call.request);
       const refused = typeof step === 'object' && 'refuse' in step;
       const body = refused ? undefined : Buffer.from(answer(call.request));
       if (step === undefined) done(null, body);
@@ -90,6 +95,7 @@ export class FakeGateway {
       else if (step !== 'silence') done({ code: status[step.lose], details: 'the connection broke' });
       this.onCall();
     };
+    this.#server.unregister(path);
     this.#server.register(path, handle, asIs, asIs, 'unary');
   }
 

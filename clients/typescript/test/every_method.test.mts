@@ -1,0 +1,207 @@
+/** What holds for every method: it takes each argument once, when it is called. */
+
+import assert from 'node:assert/strict';
+import { after, before, test } from 'node:test';
+import { runInNewContext } from 'node:vm';
+import { BankClient, BankError, legs } from 'bank-cluster';
+import type { FakeGateway } from './fake_gateway.mjs';
+import { LEG_SAMPLES, SAMPLES, startSteadyGateway, type Method, type Sample } from './sample_calls.mjs';
+
+type Pairs = [string, unknown][];
+
+const BILL = { from: 'ann', to: 'shop', amount: 60n, txId: 'bill' };
+
+let gateway: FakeGateway;
+let bank: BankClient;
+
+before(async () => {
+  gateway = await startSteadyGateway();
+  bank = new BankClient(gateway.address, { timeoutMs: 60_000 });
+});
+
+after(async () => {
+  await bank.close();
+  gateway.stop();
+});
+
+/** A deep copy in which `make` makes each object from its pairs. */
+function rebuilt<T>(value: T, make: (pairs: Pairs) => object): T {
+  if (typeof value !== 'object' || value === null || value instanceof AbortSignal) return value;
+  if (value instanceof Date) return new Date(value) as T;
+  if (Array.isArray(value)) return value.map((item) => rebuilt(item, make)) as T;
+  return make(Object.entries(value).map(([key, item]) => [key, rebuilt(item, make)])) as T;
+}
+
+/** Like an instance of a class that has only getters. A getter throws if it is read again. */
+function withGetters(pairs: Pairs): object {
+  const prototype = {};
+  for (const [key, value] of pairs) {
+    let reads = 0;
+    Object.defineProperty(prototype, key, { get: () => (++reads > 1 ? assert.fail(`${key} was read twice`) : value) });
+  }
+  return Object.create(prototype);
+}
+
+/** Empty every object and array in `value`, and move every Date. */
+function spoil(value: unknown): void {
+  if (typeof value !== 'object' || value === null || value instanceof AbortSignal) return;
+  if (value instanceof Date) value.setUTCFullYear(2001);
+  for (const [key, item] of Object.entries(value)) {
+    spoil(item);
+    Reflect.deleteProperty(value, key);
+  }
+  if (Array.isArray(value)) value.length = 0;
+}
+
+/** Each way to replace one object or array inside `value` with `wrap` of it. Of a long array, only the first items are tried. */
+function* withOneWrapped(value: object, wrap: (inner: object) => object): Generator<object> {
+  for (const [key, inner] of Object.entries(value).slice(0, 30)) {
+    if (typeof inner !== 'object' || inner === null) continue;
+    for (const replacement of [wrap(inner), ...withOneWrapped(inner, wrap)]) {
+      yield Object.assign(Array.isArray(value) ? [] : {}, value, { [key]: replacement });
+    }
+  }
+}
+
+const FORMS: Record<string, (pairs: Pairs) => object> = {
+  'getters of a class': withGetters,
+  'frozen objects': (pairs) => Object.freeze(Object.fromEntries(pairs)),
+  'objects without a prototype': (pairs) => Object.assign(Object.create(null), Object.fromEntries(pairs)),
+  'objects of another realm, as under Jest': (pairs) => Object.assign(Object.create(OTHER_OBJECT_PROTOTYPE), Object.fromEntries(pairs)),
+};
+const OTHER_OBJECT_PROTOTYPE: object = runInNewContext('Object.prototype');
+const PROMISES = [(inner: object) => Promise.resolve(inner), (inner: object) => ({ ...inner, then() {} })];
+
+/**
+ * Make a call, and return its requests and its result, or the reason of its `BankError`. `meanwhile` runs right after the method has returned.
+ * An iterator starts after that, and is read for two items, which are on different pages.
+ */
+async function observe(client: BankClient, method: Method, { args, script = [] }: Sample, meanwhile = () => {}) {
+  gateway.requests.length = 0;
+  gateway.script.splice(0, Infinity, ...script);
+  const call: Promise<unknown> | AsyncGenerator = Reflect.apply(client[method], client, args);
+  meanwhile();
+  try {
+    const result = call instanceof Promise ? await call : [await call.next(), await call.next()];
+    return { result, requests: [...gateway.requests] };
+  } catch (error) {
+    if (!(error instanceof BankError)) throw error;
+    return { refusal: error.reason, requests: [...gateway.requests] };
+  }
+}
+
+test('every method and every builder of legs has a sample', () => {
+  const methods = Object.getOwnPropertyNames(BankClient.prototype).filter((name) => name !== 'constructor' && name !== 'close');
+  assert.deepEqual(Object.keys(SAMPLES).sort(), [...methods, ...Object.keys(bank)].sort());
+  assert.deepEqual(Object.keys(LEG_SAMPLES).sort(), Object.keys(legs).sort());
+  assert.ok(Object.values(SAMPLES).every((samples) => samples.length > 0));
+});
+
+for (const [method, samples] of Object.entries(SAMPLES) as [Method, readonly Sample[]][]) {
+  test(`${method} sends the same for a literal, for getters, and for an object that changes after the call`, async () => {
+    for (const sample of samples) {
+      const expected = await observe(bank, method, sample);
+      assert.equal(expected.refusal, sample.refusal);
+      assert.ok(expected.requests.length > 0);
+      for (const [form, make] of Object.entries(FORMS)) {
+        assert.deepEqual(await observe(bank, method, { ...sample, args: rebuilt(sample.args, make) }), expected, form);
+      }
+      const args = rebuilt(sample.args, Object.fromEntries);
+      assert.deepEqual(await observe(bank, method, { ...sample, args }, () => spoil(args)), expected, 'changed after the call');
+    }
+  });
+
+  test(`${method} refuses a Promise in place of any object, and sends nothing`, async () => {
+    for (const sample of samples) {
+      for (const args of PROMISES.flatMap((wrap) => [...withOneWrapped(sample.args, wrap)])) {
+        await assert.rejects(observe(bank, method, { args: args as unknown[] }), TypeError);
+        assert.deepEqual(gateway.requests, []);
+      }
+    }
+  });
+}
+
+for (const [name, sample] of Object.entries(LEG_SAMPLES)) {
+  test(`legs.${name} takes its arguments as a method does`, () => {
+    const build = (args: object) => Reflect.apply(legs[name as keyof typeof legs], legs, args as unknown[]);
+    for (const [form, make] of Object.entries(FORMS)) assert.deepEqual(build(rebuilt(sample, make)), build(sample), form);
+    const args = rebuilt(sample, Object.fromEntries);
+    const built = build(args);
+    spoil(args);
+    assert.deepEqual(built, build(sample));
+    for (const wrap of PROMISES) for (const wrong of withOneWrapped(sample, wrap)) assert.throws(() => build(wrong), TypeError);
+  });
+}
+
+test('the constructor takes its options once, and refuses a Promise', async () => {
+  const options = { timeoutMs: 60_000, tls: false, token: 'secret', idPrefix: 'shop:' };
+  const client = new BankClient(gateway.address, rebuilt(options, withGetters));
+  const { txId } = await client.transfer({ from: 'ann', to: 'shop', amount: 1n });
+  await client.close();
+  assert.deepEqual([txId.slice(0, 5), gateway.tokens.at(-1)], ['shop:', 'Bearer secret']);
+  assert.throws(() => new BankClient(gateway.address, Promise.resolve(options) as never), /options must not be a Promise: await it first/);
+});
+
+test('a getter that returns undefined is refused where money depends on the field', async () => {
+  const lacking = (field: string) => withGetters([[field, undefined]]);
+  await assert.rejects(bank.reverseTransaction('order', lacking('amount')), /amount is undefined/);
+  await assert.rejects(bank.reverseTransaction('order', lacking('txId')), /txId is undefined/);
+  await assert.rejects(bank.capture('held', lacking('amount')), /amount must be a bigint/);
+  await assert.rejects(bank.capture('held', lacking('txId')), /txId is undefined/);
+});
+
+test('an unknown field is refused, but a class may have helpers', async () => {
+  class Charge {
+    amount = 5n;
+    txId = 'id';
+    get currency() { return 'EUR'; } // A capture takes its currency from the hold.
+    get title(): string { return assert.fail('an unknown getter was read'); }
+  }
+  const expected = await observe(bank, 'capture', { args: ['held', { amount: 5n, txId: 'id' }] });
+  assert.deepEqual(await observe(bank, 'capture', { args: ['held', new Charge()] }), expected);
+  await assert.rejects(bank.capture('held', Object.assign(new Charge(), { amout: 1n })), /cannot have a field "amout"/);
+  await assert.rejects(bank.getBalance('ann', { read: { atLeast: 1n, stale: true } as never }), /read must be/);
+});
+
+test('the labels of a class are its fields and its getters of strings', async () => {
+  class Tags {
+    tier = 'gold';
+    get region() { return 'eu'; }
+    get size() { return 2; }
+    describe() {}
+  }
+  class LateTags {
+    get region() { return Promise.resolve('eu'); }
+  }
+  assert.deepEqual((await bank.transfer({ ...BILL, labels: new Tags() as never })).labels, { tier: 'gold', region: 'eu' });
+  await assert.rejects(bank.transfer({ ...BILL, labels: new LateTags() as never }), /label 'region' must be a string/);
+  await assert.rejects(bank.reverseTransaction('order', { labels: new Map([['tier', 'gold']]) as never }), /labels must be an object such as/);
+});
+
+test('a generator is read to its end at the call, and may reuse one object', async () => {
+  function* bills() {
+    const bill = { ...BILL, labels: { row: '' } };
+    for (const row of ['1', '2', '3']) {
+      bill.txId = bill.labels.row = row;
+      yield bill;
+    }
+  }
+  const source = bills();
+  const results = bank.transferMany(source);
+  assert.ok(source.next().done);
+  assert.deepEqual((await results).map(({ txId, labels }) => txId + labels['row']), ['11', '22', '33']);
+});
+
+test('kinds from a generator count for every page', async () => {
+  const expected = await observe(bank, 'watch', { args: [{ after: '4', kinds: ['hold'] }] });
+  assert.deepEqual(await observe(bank, 'watch', { args: [{ after: '4', kinds: ['hold'].values() }] }), expected);
+});
+
+test('an iterator with wrong conditions rejects in its loop, and follows a signal that is aborted after the call', async () => {
+  const wrong = bank.listAccounts({ prefx: 'a' } as never);
+  await assert.rejects(wrong.next(), /cannot have a field "prefx"/);
+  const abort = new AbortController();
+  const accounts = bank.listAccounts({ signal: abort.signal });
+  abort.abort();
+  await assert.rejects(accounts.next(), { name: 'AbortError' });
+});
