@@ -5,7 +5,7 @@
  * the ledger or with an `OutcomeUnknownError`, whatever else happens afterwards.
  */
 
-import { setTimeout as sleep } from 'node:timers/promises';
+import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { create, type DescMessage, type DescMethodUnary, type MessageShape } from '@bufbuild/protobuf';
 import { Metadata, status, type ServiceError } from '@grpc/grpc-js';
 import { withFields } from './arguments.js';
@@ -34,14 +34,37 @@ const DEFINITE: ReadonlySet<Code> = new Set(['INVALID_ARGUMENT', 'ALREADY_EXISTS
 // Only a program that knows transactions answers this, and any node may.
 const PROBE = create(ListCurrenciesRequestSchema, { read: { mode: ReadMode.STALE } });
 
-export class Caller {
+/** What a method of the client sends its requests with. */
+export interface Caller {
+  call<I extends DescMessage, O extends DescMessage>(method: DescMethodUnary<I, O>, request: MessageShape<I>, options: Limits, id?: WriteId): Promise<MessageShape<O>>;
+}
+
+/**
+ * The key of an inner option: the caller of the method that makes this call as one of its steps. A refund sends its legs with the public
+ * `submit`, which a subclass may override. Without this option, `close` would refuse that step as a new call.
+ */
+export const STEP_OF = Symbol('step of');
+export type StepOptions = CallOptions & { readonly [STEP_OF]?: Caller };
+
+/** For a method that begins after `close`. It still checks its arguments, and `transferMany` still has a result for each row. */
+const CLOSED: Caller = {
+  async call(_method, _request, { timeoutMs = TIMEOUT_MS, signal }) {
+    parseTimeout(timeoutMs);
+    parseSignal(signal);
+    throw toError({ code: 'UNAVAILABLE', reason: 'CLIENT_CLOSED', message: 'the client is closed; nothing was sent', retryable: false, metadata: {} });
+  },
+};
+
+/** The connections of one client, and its methods that are under way. */
+export class Calls implements Caller {
   readonly #gateways: Gateways;
   readonly #outages: OutageLog;
   /** Of a call, unless it has its own. */
   readonly timeoutMs: number;
   readonly idPrefix: string;
   readonly #token: BankClientOptions['token'];
-  readonly #underWay = new Set<Promise<unknown>>();
+  readonly #underWay = new Set<Promise<void>>();
+  readonly #admitted: Caller = { call: (method, request, options, id) => this.#run(method, request, options, id) };
   #closed = false;
 
   constructor(addresses: string | readonly string[], given: BankClientOptions) {
@@ -57,23 +80,35 @@ export class Caller {
 
   async close(): Promise<void> {
     this.#closed = true;
-    await Promise.allSettled(this.#underWay);
+    if (this.#underWay.size > 0) {
+      await Promise.all(this.#underWay);
+      await nextTurn(); // The program gets the results first, because it may exit right after `close`.
+    }
     this.#gateways.close();
   }
 
-  async call<I extends DescMessage, O extends DescMessage>(
-    method: DescMethodUnary<I, O>,
-    request: MessageShape<I>,
-    options: Limits,
-    id?: WriteId,
-  ): Promise<MessageShape<O>> {
-    const call = this.#run(method, request, options, id);
-    this.#underWay.add(call);
+  /**
+   * Run a method that makes several requests. It must send all of them with the `caller` that it gets, which works until the method ends, even
+   * if `close` is called meanwhile. If `options` say that it is a step of such a method of this client, it works as long as that method.
+   */
+  async asOneCall<Result>(work: (caller: Caller) => Promise<Result>, options: StepOptions = {}): Promise<Result> {
+    if (options[STEP_OF] === this.#admitted) return work(this.#admitted);
+    if (this.#closed) return work(CLOSED);
+    // The method counts before it begins, because it may call the program's token function or generator, which may call `close`.
+    let finish!: () => void;
+    const finished = new Promise<void>((resolve) => (finish = resolve));
+    this.#underWay.add(finished);
     try {
-      return await call;
+      return await work(this.#admitted);
     } finally {
-      this.#underWay.delete(call);
+      this.#underWay.delete(finished);
+      finish();
     }
+  }
+
+  /** Send the only request of a method. */
+  call<I extends DescMessage, O extends DescMessage>(method: DescMethodUnary<I, O>, request: MessageShape<I>, options: Limits, id?: WriteId): Promise<MessageShape<O>> {
+    return this.asOneCall((caller) => caller.call(method, request, options, id), options);
   }
 
   async #run<I extends DescMessage, O extends DescMessage>(
@@ -84,7 +119,6 @@ export class Caller {
   ): Promise<MessageShape<O>> {
     const end = performance.now() + parseTimeout(timeoutMs);
     parseSignal(signal);
-    if (this.#closed) throw closed();
     let unknown = false;
     let mayRenewToken = typeof this.#token === 'function';
     let last: Failure | undefined;
@@ -171,9 +205,4 @@ function final({ refusal, cause }: Failure, unknown: boolean, id: WriteId | unde
 
 function aborted(signal: AbortSignal, unknownId: WriteId | undefined): unknown {
   return unknownId === undefined ? signal.reason : outcomeUnknown('the call was aborted', signal.reason, unknownId);
-}
-
-function closed(): BankError {
-  const message = 'the client is closed; nothing was sent';
-  return toError({ code: 'UNAVAILABLE', reason: 'CLIENT_CLOSED', message, retryable: false, metadata: {} });
 }

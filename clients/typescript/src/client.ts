@@ -5,7 +5,7 @@ import { create } from '@bufbuild/protobuf';
 import { commonFields, inCurrency, reserved, toAccount, toChange, toClosedPeriod, toCurrency, toListed, toTransfer } from './answers.js';
 import * as check from './arguments.js';
 import { checkTransfer, inBatches, needsTransaction, sendTransfers, type TransferResult } from './batches.js';
-import { Caller } from './calls.js';
+import { Calls, STEP_OF, type Caller, type StepOptions } from './calls.js';
 import {
   ACCOUNTS_FIELDS,
   ACCOUNTS_PAGE_FIELDS,
@@ -26,6 +26,7 @@ import {
   WRITE_FIELDS,
   type AccountConditions,
   type ChangeConditions,
+  type CloseAccountOptions,
   type CreateAccountOptions,
   type ReadCallOptions,
   type SumConditions,
@@ -102,16 +103,19 @@ const PAGE_SIZE = 1000;
  * A method reads its arguments once, when it is called, so the program may change them afterwards. The getters of a class count as fields.
  */
 export class BankClient {
-  readonly #caller: Caller;
+  readonly #calls: Calls;
 
   /** `addresses` are those of the gateways: "host:port", several with commas between or as an array. Connects with the first call. */
   constructor(addresses: string | readonly string[], options: BankClientOptions = {}) {
-    this.#caller = new Caller(addresses, options);
+    this.#calls = new Calls(addresses, options);
   }
 
-  /** Wait for the calls under way, then end the connections. Further calls are refused. */
+  /**
+   * Wait for the methods under way, even those that make several requests, and then end the connections. Further calls are refused with the
+   * reason 'CLIENT_CLOSED'. An iterator or a watch gets the page that it is reading, and rejects with that reason when it needs the next one.
+   */
   close(): Promise<void> {
-    return this.#caller.close();
+    return this.#calls.close();
   }
 
   /**
@@ -121,7 +125,7 @@ export class BankClient {
    * Rejects with an `AccountExistsError` if another request opened the account.
    */
   async createAccount(account: string, options: CreateAccountOptions = {}): Promise<OpenedAccount> {
-    const { initialBalance = 0n, requestId = check.makeId(this.#caller.idPrefix), timeoutMs, signal, ...settings } = check.withFields('options', options, CREATE_FIELDS);
+    const { initialBalance = 0n, requestId = check.makeId(this.#calls.idPrefix), timeoutMs, signal, ...settings } = check.withFields('options', options, CREATE_FIELDS);
     const limits = { timeoutMs, signal };
     const leg = legs.open(account, settings);
     const { currency, labels = {}, velocity = [], spendUntil = NEVER, ...others } = settings;
@@ -138,7 +142,7 @@ export class BankClient {
       requestId: { id: check.newId('requestId', requestId) },
     });
     const ids = { request_id: requestId };
-    const { success, index, limitExceeded, message, repeated } = await this.#caller.call(BankService.method.createAccount, request, limits, ids);
+    const { success, index, limitExceeded, message, repeated } = await this.#calls.call(BankService.method.createAccount, request, limits, ids);
     if (success) return { index, repeated };
     if (index === 0n) throw outcomeUnknown('the answer does not say what happened', undefined, ids); // it is empty
     const metadata = { account };
@@ -158,9 +162,13 @@ export class BankClient {
    * With `sweepExpired`, the sweep also takes credit whose `spendUntil` has passed. For an account with an end, the sweep is then `legs[1]`.
    * Rejects with an `AccountNotEmptyError` if the balance is not 0 even then, or a hold is open, and otherwise as `submit` does.
    */
-  async closeAccount(account: string, options: WriteOptions & { sweepTo?: string; sweepExpired?: boolean } = {}): Promise<SentTransaction> {
+  async closeAccount(account: string, options: CloseAccountOptions = {}): Promise<SentTransaction> {
+    return this.#calls.asOneCall((caller) => this.#closeAccount(caller, account, options));
+  }
+
+  async #closeAccount(caller: Caller, account: string, options: CloseAccountOptions): Promise<SentTransaction> {
     const { sweepTo, sweepExpired = false, timeoutMs, signal, ...id } = check.withFields('options', options, { ...WRITE_FIELDS, sweepTo: false, sweepExpired: false });
-    const left = this.#countdown({ timeoutMs, signal });
+    const left = this.#countdown(caller, { timeoutMs, signal });
     if (check.flag('sweepExpired', sweepExpired) && sweepTo === undefined) throw new TypeError('sweepExpired needs sweepTo, the account that takes the ended credit');
     const close = legs.update(account, { state: 'closed' });
     if (sweepTo === undefined) return this.submit({ legs: [close], ...id }, left());
@@ -191,7 +199,7 @@ export class BankClient {
   async listCurrencies(options: ReadCallOptions = {}): Promise<Currency[]> {
     const { read, ...limits } = check.withFields('options', options, READ_FIELDS);
     const request = create(ListCurrenciesRequestSchema, { read: check.readOptions(read) });
-    return (await this.#caller.call(LedgerService.method.listCurrencies, request, limits)).currencies.map(toCurrency);
+    return (await this.#calls.call(LedgerService.method.listCurrencies, request, limits)).currencies.map(toCurrency);
   }
 
   /**
@@ -206,14 +214,14 @@ export class BankClient {
   async listClosedPeriods(options: ReadCallOptions = {}): Promise<ClosedPeriod[]> {
     const { read, ...limits } = check.withFields('options', options, READ_FIELDS);
     const request = create(ListClosedPeriodsRequestSchema, { read: check.readOptions(read) });
-    return (await this.#caller.call(LedgerService.method.listClosedPeriods, request, limits)).periods.map(toClosedPeriod);
+    return (await this.#calls.call(LedgerService.method.listClosedPeriods, request, limits)).periods.map(toClosedPeriod);
   }
 
   /** The sum of some or all balances, for each currency, at one place in the log. */
   async sumBalances(conditions: SumConditions = {}): Promise<Sums> {
     const { read, timeoutMs, signal, ...which } = check.withFields('conditions', conditions, SUM_FIELDS);
     const request = create(SumBalancesRequestSchema, { ...toSelection(which), read: check.readOptions(read) });
-    const { sums, index } = await checkExpiresBefore(request, this.#caller.call(LedgerService.method.sumBalances, request, { timeoutMs, signal }));
+    const { sums, index } = await checkExpiresBefore(request, this.#calls.call(LedgerService.method.sumBalances, request, { timeoutMs, signal }));
     return {
       sums: sums.map(({ currency, balance, accounts, held, incoming, available }) => {
         if (currency === undefined) throw unreadable('currency');
@@ -226,12 +234,12 @@ export class BankClient {
 
   /** The sums of `trialBalance`, without the accounts. */
   async sumBalancesAt(conditions: PastConditions | DatedConditions): Promise<PastSums> {
-    return sumBalancesAt(this.#caller, conditions);
+    return this.#calls.asOneCall((caller) => sumBalancesAt(caller, conditions));
   }
 
   /** The balances of all accounts at a past moment, and their sum for each currency. `timeoutMs` is for each page of 1000. */
   async trialBalance(conditions: PastConditions | DatedConditions): Promise<TrialBalance> {
-    return trialBalance(this.#caller, conditions);
+    return this.#calls.asOneCall((caller) => trialBalance(caller, conditions));
   }
 
   /**
@@ -239,14 +247,14 @@ export class BankClient {
    * are a trial balance by value date. `timeoutMs` is for each page of 1000, and for the first one the node reads the whole period.
    */
   async turnover(conditions: TurnoverConditions): Promise<Turnover> {
-    return turnover(this.#caller, conditions);
+    return this.#calls.asOneCall((caller) => turnover(caller, conditions));
   }
 
   /** One balance. Rejects with an `AccountNotFoundError`. */
   async getBalance(account: string, options: ReadCallOptions = {}): Promise<Balance> {
     const { read, ...limits } = check.withFields('options', options, READ_FIELDS);
     const request = create(GetBalanceRequestSchema, { account: { id: check.text('account', account) }, read: check.readOptions(read) });
-    const found = await this.#caller.call(BankService.method.getBalance, request, limits);
+    const found = await this.#calls.call(BankService.method.getBalance, request, limits);
     const { balance, index, ageMs } = found;
     if (balance === undefined) throw unreadable('balance');
     return { balance, index, ageMs: Number(ageMs), ...inCurrency(found), ...reserved(balance, found) };
@@ -256,7 +264,7 @@ export class BankClient {
   async getAccount(account: string, options: ReadCallOptions = {}): Promise<Account & AsOf> {
     const { read, ...limits } = check.withFields('options', options, READ_FIELDS);
     const request = create(GetAccountRequestSchema, { account: { id: check.text('account', account) }, read: check.readOptions(read) });
-    const { account: found, index, ageMs } = await this.#caller.call(LedgerService.method.getAccount, request, limits);
+    const { account: found, index, ageMs } = await this.#calls.call(LedgerService.method.getAccount, request, limits);
     if (found === undefined) throw unreadable('account');
     return { ...toAccount(found), index, ageMs: Number(ageMs) };
   }
@@ -299,7 +307,7 @@ export class BankClient {
       read: check.readOptions(read),
     });
     const hasNewCondition = request.prefix !== '' || Object.keys(request.labels).length > 0;
-    const page = await checkExpiresBefore(request, this.#caller.call(LedgerService.method.listAccounts, request, { timeoutMs, signal, hasNewCondition }));
+    const page = await checkExpiresBefore(request, this.#calls.call(LedgerService.method.listAccounts, request, { timeoutMs, signal, hasNewCondition }));
     const accounts = page.accounts.map(toAccount);
     const nextAfter = page.more ? page.nextAfter || (accounts.at(-1)?.account ?? after) : '';
     return { accounts, more: page.more, nextAfter, holdsIndex: page.holdsIndex, index: page.index, ageMs: Number(page.ageMs) };
@@ -341,7 +349,8 @@ export class BankClient {
     });
     const hasNewCondition = [request.kinds, request.reference, request.caller, request.valueDateMin, request.valueDateMax].some(({ length }) => length > 0);
     const limits = { timeoutMs, signal, hasNewCondition };
-    const page = await checkSearched(request, withKnownKinds(request, (known) => this.#caller.call(LedgerService.method.listTransfers, known, limits)));
+    const ask = (caller: Caller) => withKnownKinds(request, (known) => caller.call(LedgerService.method.listTransfers, known, limits));
+    const page = await checkSearched(request, this.#calls.asOneCall(ask));
     const { transfers, nextPageToken, index, ageMs, balance } = page;
     const stoppedEarly = nextPageToken !== '' && transfers.length < request.limit; // A node up to 0.4.0 does not say so itself.
     return { transfers: transfers.map(toListed), nextPageToken, stoppedEarly, index, ageMs: Number(ageMs), balance };
@@ -384,7 +393,7 @@ export class BankClient {
    */
   async getChangesPage(conditions: ChangeConditions & { limit?: number | undefined; waitMs?: number | undefined } = {}): Promise<ChangesPage> {
     const taken = check.withFields('conditions', conditions, CHANGES_PAGE_FIELDS);
-    const { account, after = '', kinds, limit = 100, waitMs = 0, read, timeoutMs = this.#caller.timeoutMs, signal } = taken;
+    const { account, after = '', kinds, limit = 100, waitMs = 0, read, timeoutMs = this.#calls.timeoutMs, signal } = taken;
     if (taken.after === '') throw new TypeError("after is empty: '0' is the beginning of the bank. Leave it out for what comes from now on");
     const [bare, suffix] = splitSuffix(check.text('after', after));
     const request = create(ListChangesRequestSchema, {
@@ -399,8 +408,8 @@ export class BankClient {
     });
     // Twice: one try may only take a half, if there are several gateways.
     const limits = { timeoutMs: parseTimeout(timeoutMs) + 2 * waitMs, signal, hasNewCondition: request.kinds.length > 0 };
-    const answer = await withKnownKinds(request, (known) => this.#caller.call(LedgerService.method.listChanges, known, limits));
-    const { changes, position, more, index, ageMs, rollback } = answer;
+    const ask = (caller: Caller) => withKnownKinds(request, (known) => caller.call(LedgerService.method.listChanges, known, limits));
+    const { changes, position, more, index, ageMs, rollback } = await this.#calls.asOneCall(ask);
     const page = { changes: changes.map(toChange), position, more, index, ageMs: Number(ageMs) };
     return rollback ? { ...page, rollback: { lastPosition: rollback.lastPosition, mayHaveMissed: rollback.mayHaveMissed } } : page;
   }
@@ -412,19 +421,23 @@ export class BankClient {
    * ledger refused, and with an `OutcomeUnknownError` if the money may have moved: then call again with the same `txId`.
    */
   async transfer(transfer: TransferRequest, options: CallOptions = {}): Promise<SentTransfer> {
-    const asked = checkTransfer(transfer, this.#caller.idPrefix);
+    return this.#calls.asOneCall((caller) => this.#transfer(caller, transfer, options));
+  }
+
+  async #transfer(caller: Caller, transfer: TransferRequest, options: CallOptions): Promise<SentTransfer> {
+    const asked = checkTransfer(transfer, this.#calls.idPrefix);
     const limits = check.withFields('options', options, CALL_FIELDS);
-    const left = this.#countdown(limits);
+    const left = this.#countdown(caller, limits);
     if (needsTransaction(asked)) {
-      const [result] = await sendTransfers(this.#caller, [asked], limits);
-      if (result!.error !== undefined) throw await explained(this.#caller, result!.error, left());
+      const [result] = await sendTransfers(caller, [asked], limits);
+      if (result!.error !== undefined) throw await explained(caller, result!.error, left());
       return result!;
     }
     const { txId, from, to, amount, memo, reference, reverses } = asked;
     const request = create(TransferRequestSchema, { from: { id: from }, to: { id: to }, clientTxId: { id: txId }, amount, memo, reference, reverses });
-    const answer = await this.#caller.call(BankService.method.transfer, request, limits, { client_tx_id: txId });
+    const answer = await caller.call(BankService.method.transfer, request, limits, { client_tx_id: txId });
     const done = toTransfer(asked, answer);
-    if (done.error !== undefined) throw await explained(this.#caller, done.error, left());
+    if (done.error !== undefined) throw await explained(caller, done.error, left());
     return { ...done, repeated: answer.repeated };
   }
 
@@ -433,9 +446,11 @@ export class BankClient {
    * result, in order, with its `error` if there is one. `timeoutMs` is for each request.
    */
   async transferMany(transfers: Iterable<TransferRequest>, options: CallOptions = {}): Promise<TransferResult[]> {
-    const rows = check.many('transfers', transfers, (one: TransferRequest) => checkTransfer(one, this.#caller.idPrefix));
-    const limits = check.withFields('options', options, CALL_FIELDS);
-    return inBatches(rows, () => 1, (batch) => sendTransfers(this.#caller, batch, limits), limits);
+    return this.#calls.asOneCall(async (caller) => {
+      const rows = check.many('transfers', transfers, (one: TransferRequest) => checkTransfer(one, this.#calls.idPrefix));
+      const limits = check.withFields('options', options, CALL_FIELDS);
+      return inBatches(rows, () => 1, (batch) => sendTransfers(caller, batch, limits), limits);
+    });
   }
 
   /**
@@ -446,7 +461,7 @@ export class BankClient {
     const { read, ...limits } = check.withFields('options', options, READ_FIELDS);
     const request = create(GetTransferStatusRequestSchema, { clientTxId: { id: check.text('txId', txId) }, read: check.readOptions(read) });
     try {
-      const found = await this.#caller.call(BankService.method.getTransferStatus, request, limits);
+      const found = await this.#calls.call(BankService.method.getTransferStatus, request, limits);
       const { from, to, reversed, reversals, readIndex, ageMs } = found;
       if (from === undefined || to === undefined) throw unreadable('accounts');
       const transfer = toTransfer({ txId, from: from.id, to: to.id, ...commonFields(found), kind: found.hold || found.namedHold ? 'capture' : 'transfer' }, found);
@@ -463,12 +478,15 @@ export class BankClient {
    * Rejects as `transfer` does. The `leg` of a `TransferRefusedError` is the number of the leg that was refused, and its class says why.
    */
   async submit(transaction: TransactionRequest, options: CallOptions = {}): Promise<SentTransaction> {
-    const asked = checkTransaction(transaction, this.#caller.idPrefix);
+    const asked = checkTransaction(transaction, this.#calls.idPrefix);
     const limits: Hinted = check.withFields('options', options, CALL_FIELDS);
-    const left = this.#countdown(limits);
-    const result = (await sendTransactions(this.#caller, [asked], limits))[0]!;
-    if (!result.ok) throw await explained(this.#caller, result.error, { ...limits, ...left() });
-    return result;
+    const send = async (caller: Caller) => {
+      const left = this.#countdown(caller, limits);
+      const result = (await sendTransactions(caller, [asked], limits))[0]!;
+      if (!result.ok) throw await explained(caller, result.error, { ...limits, ...left() });
+      return result;
+    };
+    return this.#calls.asOneCall(send, limits);
   }
 
   /**
@@ -476,9 +494,11 @@ export class BankClient {
    * order, with its `error` if there is one. `timeoutMs` is for each request.
    */
   async submitMany(transactions: Iterable<TransactionRequest>, options: CallOptions = {}): Promise<TransactionResult[]> {
-    const asked = check.many('transactions', transactions, (one: TransactionRequest) => checkTransaction(one, this.#caller.idPrefix));
-    const limits = check.withFields('options', options, CALL_FIELDS);
-    return inBatches(asked, (one) => one.legs.length, (batch) => sendTransactions(this.#caller, batch, limits), limits);
+    return this.#calls.asOneCall(async (caller) => {
+      const asked = check.many('transactions', transactions, (one: TransactionRequest) => checkTransaction(one, this.#calls.idPrefix));
+      const limits = check.withFields('options', options, CALL_FIELDS);
+      return inBatches(asked, (one) => one.legs.length, (batch) => sendTransactions(caller, batch, limits), limits);
+    });
   }
 
   /** The recorded transaction, also a refused one, by its id or that of a leg. `null`: nothing is recorded with this id as of now. */
@@ -500,10 +520,12 @@ export class BankClient {
    * `InvalidArgumentError` if the options do not fit the payment, and as `submit` does.
    */
   async reverseTransaction(original: string, options: ReversalOptions = {}): Promise<SentTransaction> {
-    const { request, left } = await this.#refunding(original, options);
-    const send = async () => this.submit(await request(), left());
-    // An earlier try may have been recorded since this one looked for it.
-    return send().catch((error: unknown) => (error instanceof IdConflictError ? send() : Promise.reject(error)));
+    return this.#calls.asOneCall(async (caller) => {
+      const { request, left } = await this.#refunding(caller, original, options);
+      const send = async () => this.submit(await request(), left());
+      // An earlier try may have been recorded since this one looked for it.
+      return send().catch((error: unknown) => (error instanceof IdConflictError ? send() : Promise.reject(error)));
+    });
   }
 
   /**
@@ -511,18 +533,20 @@ export class BankClient {
    * A tenant needs the permissions of the refund, and its plan ignores the limits of other accounts. Any other caller needs only to read.
    */
   async planRefund(original: string, options: ReversalOptions = {}): Promise<RefundPlan> {
-    const { request, left } = await this.#refunding(original, options);
-    const { result, denied } = await tryTransaction(this.#caller, checkTransaction(await request(), this.#caller.idPrefix), left());
-    if (!result.ok) throw await explained(this.#caller, result.error, left());
-    return toPlan(result, denied);
+    return this.#calls.asOneCall(async (caller) => {
+      const { request, left } = await this.#refunding(caller, original, options);
+      const { result, denied } = await tryTransaction(caller, checkTransaction(await request(), this.#calls.idPrefix), left());
+      if (!result.ok) throw await explained(caller, result.error, left());
+      return toPlan(result, denied);
+    });
   }
 
   /** Check the options of a refund. `request` reads what it must send. */
-  async #refunding(original: string, options: ReversalOptions) {
+  async #refunding(caller: Caller, original: string, options: ReversalOptions) {
     const given = check.withFields('options', options, { ...WRITE_FIELDS, ...REFUND_FIELDS, memo: true, reference: true, labels: true });
     const { timeoutMs, signal, amount, payer, proRata, currency, account, prefix, ...fields } = given;
     const refund = checkRefund(given);
-    const left = this.#countdown({ timeoutMs, signal });
+    const left = this.#countdown(caller, { timeoutMs, signal });
     const read = () => this.#getWhole(original, 'name that, or send a transfer that reverses the leg', left());
     if (refund.currency === '') refund.currency = (await this.listCurrencies(left()))[0]!.code; // rows have the code, once there is one
     if (amount === undefined && (proRata || payer !== undefined)) throw missingAmount(await read().catch(() => null), refund);
@@ -545,7 +569,8 @@ export class BankClient {
    * account, that error is an `InvalidArgumentError`, too, and the id stays unused. If it selects only closed ones, it is an `AccountClosedError`, too.
    */
   async spend(request: SpendRequest, options: CallOptions = {}): Promise<SentTransaction> {
-    return this.#pay(legs.spend, check.withFields('the request', request, SPEND_REQUEST_FIELDS), options);
+    const taken = check.withFields('the request', request, SPEND_REQUEST_FIELDS);
+    return this.#calls.asOneCall((caller) => this.#pay(caller, legs.spend, taken, options));
   }
 
   /**
@@ -556,13 +581,14 @@ export class BankClient {
    */
   async waterfall(request: WaterfallRequest, options: CallOptions = {}): Promise<SentTransaction> {
     const fields = check.withFields('the request', request, { ...SPEND_REQUEST_FIELDS, upTo: false });
-    const { txId = check.makeId(this.#caller.idPrefix), memo, reference, valueDate, labels, ...payment } = fields;
+    const { txId = check.makeId(this.#calls.idPrefix), memo, reference, valueDate, labels, ...payment } = fields;
     return this.submit({ txId, memo, reference, valueDate, labels, legs: legs.waterfall(payment) }, options);
   }
 
   /** Reserve money of several accounts, with a hold for each, whose `held` says what it reserved. `settle` ends them. Otherwise it works like `spend`. */
   async reserve(request: ReserveRequest, options: CallOptions = {}): Promise<SentTransaction> {
-    return this.#pay(legs.reserve, check.withFields('the request', request, { ...SPEND_REQUEST_FIELDS, expiresInMs: false }), options);
+    const taken = check.withFields('the request', request, { ...SPEND_REQUEST_FIELDS, expiresInMs: false });
+    return this.#calls.asOneCall((caller) => this.#pay(caller, legs.reserve, taken, options));
   }
 
   /**
@@ -574,9 +600,13 @@ export class BankClient {
    * reserved less, with a `HoldNotFoundError`, and as `submit` does. `beyondHold` also charges more than is held, and after an expiry.
    */
   async settle(reservation: Transaction | string, request: SettleRequest, options: CallOptions = {}): Promise<SentTransaction> {
+    return this.#calls.asOneCall((caller) => this.#settle(caller, reservation, request, options));
+  }
+
+  async #settle(caller: Caller, reservation: Transaction | string, request: SettleRequest, options: CallOptions): Promise<SentTransaction> {
     const { amount, force = false, beyondHold = false, ...fields } = check.withFields('the request', request, SETTLE_FIELDS);
     if (check.money('amount', amount) < 0n) throw invalid('AMOUNT_OUT_OF_RANGE', 'amount must be 0 or more minor units');
-    const left = this.#countdown(check.withFields('options', options, CALL_FIELDS));
+    const left = this.#countdown(caller, check.withFields('options', options, CALL_FIELDS));
     const read = (hold: string) =>
       this.#getWhole(hold, 'settle that as a whole', left()).catch((error: unknown) => {
         if (!(error instanceof TransferNotFoundError)) throw error;
@@ -587,7 +617,7 @@ export class BankClient {
     check.flag('force', force);
     const charge = check.flag('beyondHold', beyondHold) ? new Charge(recorded, amount, force, Boolean(fields.reference)) : undefined;
     const reads = {
-      hold: (id: string) => readHold(this.#caller, id, left()),
+      hold: (id: string) => readHold(caller, id, left()),
       account: (id: string) => this.getAccount(id, left()),
       isRecorded: async (txId: string) => (await this.getTransaction(txId, left())) !== null,
     };
@@ -635,7 +665,7 @@ export class BankClient {
 
   /** A hold with its rows, whether it is open, has ended or was refused. `null`: no hold has this id as of now. */
   async getHold(id: string, options: ReadCallOptions = {}): Promise<RecordedHold | null> {
-    return readHold(this.#caller, id, options).catch((error: unknown) => (error instanceof HoldNotFoundError ? null : Promise.reject(error)));
+    return readHold(this.#calls, id, options).catch((error: unknown) => (error instanceof HoldNotFoundError ? null : Promise.reject(error)));
   }
 
   /**
@@ -657,18 +687,18 @@ export class BankClient {
 
   /** One page of `listHolds`: `limit` holds at most, 100 without it. For the next page, pass `nextAfter` as `after`. */
   async getHoldsPage(conditions: HoldConditions & { limit?: number | undefined } = {}): Promise<HoldsPage> {
-    return readHoldsPage(this.#caller, conditions);
+    return readHoldsPage(this.#calls, conditions);
   }
 
-  async #pay(chain: (fields: ReserveFields) => Leg[], request: ReserveRequest, options: CallOptions): Promise<SentTransaction> {
-    const { from, txId = check.makeId(this.#caller.idPrefix), memo, reference, valueDate, labels, ...payment } = request;
-    const left = this.#countdown(check.withFields('options', options, CALL_FIELDS));
+  async #pay(caller: Caller, chain: (fields: ReserveFields) => Leg[], request: ReserveRequest, options: CallOptions): Promise<SentTransaction> {
+    const { from, txId = check.makeId(this.#calls.idPrefix), memo, reference, valueDate, labels, ...payment } = request;
+    const left = this.#countdown(caller, check.withFields('options', options, CALL_FIELDS));
     const withSources = (sources: ReserveFields['from']) => ({ txId, memo, reference, valueDate, labels, legs: chain({ ...payment, from: sources }) });
     if (Array.isArray(from)) return this.submit(withSources(from), left());
     const prefix = checkPrefix(from);
     checkTransaction(withSources([prefix]), ''); // A wrong argument must not cost a read.
     checkId(txId);
-    const { chosen, usable, closed } = await findSources(this.#caller, prefix, payment, left);
+    const { chosen, usable, closed } = await findSources(caller, prefix, payment, left);
     const limited = new Set(usable.filter(({ velocity }) => velocity.length > 0).map(({ id }) => id));
     const send = (sources: readonly string[]) => {
       const limits: Hinted = { ...left(), [LIMITED]: limited };
@@ -700,16 +730,18 @@ export class BankClient {
     request: Alone<Fields>,
     options: CallOptions,
   ): Promise<SentTransfer> {
-    const left = this.#countdown(check.withFields('options', options, CALL_FIELDS));
-    const named = typeof hold === 'string' ? await readHold(this.#caller, hold, left()) : hold;
-    const { legs: [row], repeated } = await this.submit(alone(request, (fields) => makeLeg(named, fields)), left());
-    return { ...row!, repeated };
+    return this.#calls.asOneCall(async (caller) => {
+      const left = this.#countdown(caller, check.withFields('options', options, CALL_FIELDS));
+      const named = typeof hold === 'string' ? await readHold(caller, hold, left()) : hold;
+      const { legs: [row], repeated } = await this.submit(alone(request, (fields) => makeLeg(named, fields)), left());
+      return { ...row!, repeated };
+    });
   }
 
   async #getTransaction(txId: string, options: ReadCallOptions): Promise<RecordedTransaction> {
     const { read, ...limits } = check.withFields('options', options, READ_FIELDS);
     const request = create(GetTransactionRequestSchema, { txId: check.text('txId', txId), read: check.readOptions(read), withExtensions: true });
-    return toRecorded((await this.#caller.call(LedgerService.method.getTransaction, request, limits)).rows);
+    return toRecorded((await this.#calls.call(LedgerService.method.getTransaction, request, limits)).rows);
   }
 
   #submitLeg(leg: Leg, options: WriteOptions): Promise<SentTransaction> {
@@ -717,10 +749,10 @@ export class BankClient {
     return this.submit({ legs: [leg], ...id }, { timeoutMs, signal });
   }
 
-  /** For a method that makes several calls: returns a function that gives the limits of the next one. */
-  #countdown({ timeoutMs = this.#caller.timeoutMs, signal }: CallOptions): () => CallOptions {
+  /** For a method that makes several calls: returns a function that gives the options of the next one. */
+  #countdown(caller: Caller, { timeoutMs = this.#calls.timeoutMs, signal }: CallOptions): () => StepOptions {
     const end = performance.now() + parseTimeout(timeoutMs);
-    return () => ({ timeoutMs: Math.max(end - performance.now(), 1), signal });
+    return () => ({ timeoutMs: Math.max(end - performance.now(), 1), signal, [STEP_OF]: caller });
   }
 }
 

@@ -27,6 +27,11 @@ export interface CreateAccountOptions extends CallOptions, Settings {
   requestId?: string;
 }
 
+export interface CloseAccountOptions extends WriteOptions {
+  sweepTo?: string;
+  sweepExpired?: boolean;
+}
+
 export interface SumConditions extends ReadCallOptions {
   /** Only the accounts whose ids begin with this. */
   prefix?: string;

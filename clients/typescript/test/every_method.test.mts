@@ -1,4 +1,4 @@
-/** What holds for every method: it takes each argument once, when it is called. */
+/** What holds for every method: it takes each argument once, when it is called, and `close` waits for all of it. */
 
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
@@ -9,6 +9,7 @@ import { LEG_SAMPLES, SAMPLES, startSteadyGateway, type Method, type Sample } fr
 
 type Pairs = [string, unknown][];
 
+const ITERATORS: readonly Method[] = ['listAccounts', 'listTransfers', 'listHolds', 'watch'];
 const BILL = { from: 'ann', to: 'shop', amount: 60n, txId: 'bill' };
 
 let gateway: FakeGateway;
@@ -119,6 +120,38 @@ for (const [method, samples] of Object.entries(SAMPLES) as [Method, readonly Sam
       }
     }
   });
+
+  test(`${method} sends nothing after close`, async () => {
+    const client = new BankClient(gateway.address);
+    await client.close();
+    for (const sample of samples) {
+      const { result, refusal, requests } = await observe(client, method, sample);
+      const reasons = refusal ? [refusal] : (result as { error: BankError }[]).map(({ error }) => error.reason);
+      assert.deepEqual([new Set(reasons), requests], [new Set(['CLIENT_CLOSED']), []]);
+    }
+  });
+
+  if (ITERATORS.includes(method)) {
+    test(`close ends ${method} after the page that it is reading`, async () => {
+      const client = new BankClient(gateway.address, { timeoutMs: 60_000 });
+      const items: AsyncGenerator = Reflect.apply(client[method], client, samples[0]!.args);
+      const first = items.next();
+      await client.close();
+      assert.equal((await first).done, false);
+      await assert.rejects(items.next(), { reason: 'CLIENT_CLOSED' });
+    });
+  } else {
+    test(`close waits for the whole of ${method}`, async () => {
+      for (const sample of samples) {
+        const expected = await observe(bank, method, sample);
+        const client = new BankClient(gateway.address, { timeoutMs: 60_000 });
+        let observed: unknown;
+        void observe(client, method, sample).then((found) => (observed = found));
+        await client.close();
+        assert.deepEqual(observed, expected);
+      }
+    });
+  }
 }
 
 for (const [name, sample] of Object.entries(LEG_SAMPLES)) {
@@ -204,4 +237,45 @@ test('an iterator with wrong conditions rejects in its loop, and follows a signa
   const accounts = bank.listAccounts({ signal: abort.signal });
   abort.abort();
   await assert.rejects(accounts.next(), { name: 'AbortError' });
+});
+
+test('close may be called twice, and from a callback of the method that it waits for', async () => {
+  const closings: Promise<void>[] = [];
+  const token = () => {
+    closings.push(client.close());
+    return 'secret';
+  };
+  const client: BankClient = new BankClient(gateway.address, { timeoutMs: 60_000, token });
+  let paid = false;
+  void client.capture('held', { txId: 'id' }).then(({ ok }) => (paid = ok));
+  await closings[0];
+  assert.deepEqual([paid, closings.length], [true, 2]);
+  await Promise.all([...closings, client.close()]);
+});
+
+test('close from the generator of transferMany lets that call finish, and refuses another call meanwhile', async () => {
+  const client = new BankClient(gateway.address, { timeoutMs: 60_000 });
+  let closing: Promise<void> | undefined;
+  function* bills() {
+    closing = client.close();
+    yield BILL;
+  }
+  let paid: boolean[] = [];
+  void client.transferMany(bills()).then((results) => (paid = results.map(({ ok }) => ok)));
+  await assert.rejects(client.transfer(BILL), { reason: 'CLIENT_CLOSED' });
+  await closing;
+  assert.deepEqual(paid, [true]);
+});
+
+test('a subclass sees the transaction of a refund in its own submit, even during close', async () => {
+  const seen: unknown[] = [];
+  class AuditedClient extends BankClient {
+    override async submit(...[transaction, options]: Parameters<BankClient['submit']>) {
+      seen.push(transaction.txId);
+      return super.submit(transaction, { ...options });
+    }
+  }
+  const client = new AuditedClient(gateway.address, { timeoutMs: 60_000 });
+  const [refund] = await Promise.all([client.reverseTransaction('order', { txId: 'id' }), client.close()]);
+  assert.deepEqual([refund.ok, seen], [true, ['id']]);
 });

@@ -43,7 +43,7 @@ const refunds: Sample<Parameters<BankClient['planRefund']>>[] = [
   { args: ['order', { ...refund, payer: ['ann'] }] },
   { args: ['order', { ...refund, payer: { prefix: 'an' }, proRata: true, currency: '', account: 'shop' }] },
 ];
-const reservedRow = { kind: 'hold', txId: 'held', from: 'ann', to: 'shop', currency: 'EUR', held: 50n, atMost: 500n, reference: 'order 7' };
+const reservedRow = { kind: 'hold', txId: 'held', from: 'ann', to: 'shop', currency: 'EUR', held: 50n, atMost: 150n, reference: 'order 7' };
 const reservation = { txId: 'held', ok: true, memo: 'stay', reference: '', labels: { room: '4' }, legs: [reservedRow] } as unknown as Transaction;
 const extensionsUnknown = [undefined, { refuse: 'INVALID_ARGUMENT', reason: 'KIND_UNKNOWN' }] as const; // The first request is the probe.
 const tooMany = Array.from({ length: 1001 }, (_, row) => ({ from: 'ann', to: 'shop', amount: 1n, txId: `row-${row}` }));
@@ -72,6 +72,7 @@ export const SAMPLES: { readonly [Name in Method]: readonly Sample<Parameters<Ba
   transfer: [
     { args: [{ ...money, ...texts, reverses: 'order', upTo: true, toCeiling: true, sweep: true, force: true }, limits] },
     { args: [{ from: 'ann', to: 'shop', amount: 60n, txId: 'poor' }, limits], refusal: 'INSUFFICIENT_FUNDS' },
+    { args: [{ ...money, txId: 'poor' }, limits], refusal: 'INSUFFICIENT_FUNDS' },
   ],
   transferMany: [{ args: [[{ ...money, ...texts }], limits] }, { args: [tooMany, limits] }],
   getTransferStatus: [{ args: ['order', reading] }],
@@ -114,7 +115,7 @@ export const LEG_SAMPLES: { readonly [Name in keyof typeof legs]: Parameters<(ty
   closePeriod: ['2026-11-30', notes],
 };
 
-/** Each list has two pages. Writes with the id 'poor' are refused. The payment 'order' and the holds 'held' and 'expired' exist. */
+/** Each list has two pages. Writes with the id 'poor' are refused, and the client reads why. The payment 'order' and the holds 'held' and 'expired' exist. */
 export async function startSteadyGateway(): Promise<FakeGateway> {
   const gateway = await FakeGateway.start();
   const serve = <I extends DescMessage, O extends DescMessage>(
@@ -122,7 +123,7 @@ export async function startSteadyGateway(): Promise<FakeGateway> {
     answer: (request: MessageShape<I>) => MessageInitShape<O>,
   ) => gateway.serve(`/${parent.typeName}/${name}`, (body) => toBinary(output, create(output, answer(fromBinary(input, body)))));
   const [bank, ledger] = [BankService.method, LedgerService.method];
-  const outcome = (txId = '') => ({ status: txId === 'poor' ? TransferStatus.COMMITTED_INSUFFICIENT_FUNDS : TransferStatus.COMMITTED_OK, index: 7n, available: 5n, leg: 1 });
+  const outcome = (txId = '') => ({ status: txId === 'poor' ? TransferStatus.COMMITTED_INSUFFICIENT_FUNDS : TransferStatus.COMMITTED_OK, index: 7n, available: 0n, leg: 1 });
   const row = { ...outcome(), leg: 0, source: 'ann', target: 'shop', currency: 'EUR' };
   const recorded = new Map([['order', { ...row, amount: 100n }], ['held', { ...row, kind: 'hold', held: 100n }]]);
   const account = (id: string) => ({ account: { id }, balance: 100n, currency: 'EUR' });
