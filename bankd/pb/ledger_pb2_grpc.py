@@ -152,7 +152,7 @@ class LedgerServiceServicer(object):
 
     def WatchChanges(self, request, context):
         """The same, one page after the other, and new changes as they come. The stream ends when the server stops, or with an error: call
-        again, with the position of the last page.
+        again, with the position of the last page. Turn on keepalive pings, or the call waits forever on a dead connection.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -32,6 +32,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 
 	bank "pay/bankcluster/bankv1"
@@ -83,7 +84,9 @@ func main() {
 		fmt.Fprintln(os.Stderr, "the amount is not a whole number:", err)
 		os.Exit(2)
 	}
-	connection, err := grpc.Dial(os.Args[1], grpc.WithInsecure())
+	// Without pings, a call that has no deadline, such as WatchChanges, waits forever on a dead connection.
+	pings := keepalive.ClientParameters{Time: 20 * time.Second, Timeout: 10 * time.Second}
+	connection, err := grpc.Dial(os.Args[1], grpc.WithInsecure(), grpc.WithKeepaliveParams(pings))
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(2)

@@ -94,7 +94,12 @@ public final class Pay {
                 .setAmount(Long.parseLong(arguments[3])) // minor units: 30.00 is 3000
                 .setClientTxId(ClientTxId.newBuilder().setId(arguments[4]))
                 .build();
-        ManagedChannel channel = ManagedChannelBuilder.forTarget(arguments[0]).usePlaintext().build();
+        // Without pings, a call that has no deadline, such as WatchChanges, waits forever on a dead connection.
+        ManagedChannel channel = ManagedChannelBuilder.forTarget(arguments[0])
+                .usePlaintext()
+                .keepAliveTime(20, TimeUnit.SECONDS)
+                .keepAliveTimeout(10, TimeUnit.SECONDS)
+                .build();
         int exitCode = 1;
         try {
             TransferResponse answer = pay(BankServiceGrpc.newBlockingStub(channel), bill);

@@ -80,7 +80,12 @@ async fn main() -> ExitCode {
         client_tx_id: Some(ClientTxId { id: id.clone() }),
         ..Default::default()
     };
-    let channel = gateway.connect_timeout(TRY_LIMIT).connect_lazy();
+    // Without pings, a call that has no deadline, such as WatchChanges, waits forever on a dead connection.
+    let channel = gateway
+        .connect_timeout(TRY_LIMIT)
+        .http2_keep_alive_interval(Duration::from_secs(20))
+        .keep_alive_timeout(Duration::from_secs(10))
+        .connect_lazy();
     let (exit_code, outcome) = match pay(&mut BankServiceClient::new(channel), &bill).await {
         Ok(answer) => match answer.status() {
             TransferStatus::CommittedOk => (0, "paid".to_string()),

@@ -3421,7 +3421,7 @@ export const LedgerService: GenService<{
   },
   /**
    * The same, one page after the other, and new changes as they come. The stream ends when the server stops, or with an error: call
-   * again, with the position of the last page.
+   * again, with the position of the last page. Turn on keepalive pings, or the call waits forever on a dead connection.
    *
    * @generated from rpc bank.v1.LedgerService.WatchChanges
    */
