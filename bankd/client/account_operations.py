@@ -76,8 +76,9 @@ class AccountOperations(Client, Protocol):
     ) -> Account:
         """Open an account with `initial_balance` minor units, and return it as it was opened.
 
-        `tx_id` is the idempotency key: the same key always gets the same response, with `repeated` set from the second
-        call on. Without a `tx_id` the client makes one. `request_id` is an older name of `tx_id`.
+        `tx_id` is the idempotency key: the same key always gets the same response, usually with `repeated` set from
+        the second call on. `repeated` can be false after a lost answer, so it must not decide whether to ship an order
+        or grant a bonus. Without a `tx_id` the client makes one. `request_id` is an older name of `tx_id`.
 
         `currency`, `floor`, `ceiling`, `state`, `labels`, `velocity` and `spend_until` work as in `legs.open`. If you
         give any of them, the account begins with the balance 0. The call is then recorded as a transaction of one

@@ -33,8 +33,9 @@ class Account:
     `available` are None, because those of a past moment are not known. Otherwise the settings are the current ones. The
     account in a `Change` does not show its settings.
 
-    `repeated` says that the `tx_id` was recorded before, at `index`, and that nothing moved now. Comparisons ignore it,
-    so the response to a retry equals the first response.
+    `repeated` says that the `tx_id` was recorded before, at `index`, and that nothing moved now. In every result it
+    can be false after a lost answer, so it must not decide whether to ship an order. Comparisons ignore it, so the
+    response to a retry equals the first response.
     """
 
     account: str

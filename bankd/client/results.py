@@ -92,6 +92,8 @@ class Transfer:
 
     In an extension of a hold, `asked` is the amount that was added. If the extension named an expiry, the hold lasts at
     least until the extension's `expires_at`.
+
+    `repeated` can be false after a lost answer, so it must not decide whether to ship an order.
     """
 
     tx_id: str

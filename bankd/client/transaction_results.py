@@ -59,6 +59,8 @@ class Transaction:
     `error` is None if all legs took effect. Otherwise it is what `submit` raises: the refusal of the leg with the
     number `leg`, an id conflict, or the failure that prevented a response. Without a recorded outcome, the status is
     UNKNOWN.
+
+    `repeated` can be false after a lost answer, so it must not decide whether to ship an order.
     """
 
     tx_id: str

@@ -105,6 +105,17 @@ def test_no_error_or_status_is_missing_from_all(module_name):
     assert classes - set(module.__all__) == set()
 
 
+def test_each_page_that_introduces_repeated_warns_against_shipping_by_it():
+    pages = [*PAGES, *(ROOT / "proto").glob("*.proto")]
+    texts = {page.relative_to(ROOT).as_posix(): " ".join(page.read_text().split()) for page in pages}
+    warning = "can be false after a lost answer, so it must not decide whether to ship"
+    naming = {name for name, text in texts.items() if re.search(r'[`."]repeated[`",]|bool repeated', text)}
+    unwarned = {name for name in naming if warning not in texts[name]}
+    # These pages only mention the field, or describe the report of a payment file.
+    others = {"docs/guide/spending.md", "docs/operate/older-releases.md", "docs/reference/guarantees.md"}
+    assert unwarned <= {*others, "docs/reference/bankctl.md", "UPGRADING.md"}
+
+
 def test_every_exit_code_is_in_the_reference():
     assert [int(code) for code in re.findall(r"^\| (\d+) \|", bankctl_page(), re.MULTILINE)] == sorted(Exit)
 

@@ -29,7 +29,13 @@ To = Annotated[str, Field(description="The same as `target`.")]
 By = Literal["time", "value-date"]
 Status = Annotated[str, Field(description="COMMITTED_OK, or a refusal such as COMMITTED_INSUFFICIENT_FUNDS.")]
 Reason = Annotated[str, Field(description="Why it was refused, such as ACCOUNT_FROZEN.")]
-Repeated = Annotated[bool, Field(description="The key was recorded before, and nothing moved now.")]
+Repeated = Annotated[
+    bool,
+    Field(
+        description="The key was recorded before, and nothing moved now. "
+        "It can be false after a lost answer, so it must not decide whether to ship an order."
+    ),
+]
 Provisional = Annotated[bool, Field(description="That time has not come, so the figures may still change.")]
 LateOpenings = Annotated[
     list[str],

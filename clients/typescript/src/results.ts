@@ -135,7 +135,10 @@ export interface Transfer extends InCurrency {
 
 /** The answer to a transfer. */
 export interface SentTransfer extends Transfer {
-  /** The `txId` was recorded before, at `time`, and nothing moved now. */
+  /**
+   * The `txId` was recorded before, at `time`, and nothing moved now.
+   * It can be false after a lost answer, so it must not decide whether to ship an order.
+   */
   readonly repeated: boolean;
 }
 
@@ -198,7 +201,7 @@ export interface Account extends InCurrency, Reserved, Ending {
 export interface OpenedAccount {
   /** Where in the log the account was opened. */
   readonly index: bigint;
-  /** The `requestId` was recorded before, at `index`, and nothing moved now. */
+  /** The `requestId` was recorded before, at `index`, and nothing moved now. It can be false after a lost answer. */
   readonly repeated: boolean;
 }
 

@@ -44,7 +44,10 @@ export interface Transaction<Row extends Transfer = Transfer>
 
 /** The answer to a transaction. */
 export interface SentTransaction extends Transaction {
-  /** The `txId` was recorded before, at `time`, and nothing moved now. */
+  /**
+   * The `txId` was recorded before, at `time`, and nothing moved now.
+   * It can be false after a lost answer, so it must not decide whether to ship an order.
+   */
   readonly repeated: boolean;
 }
 

@@ -123,7 +123,8 @@ export type CreateAccountResponse = Message<"bank.v1.CreateAccountResponse"> & {
   limitExceeded: boolean;
 
   /**
-   * the request_id was recorded before, at index, and nothing moved now
+   * The request_id was recorded before, at index, and nothing moved now.
+   * It can be false after a lost answer, so it must not decide whether to ship an order.
    *
    * @generated from field: bool repeated = 5;
    */
@@ -471,7 +472,8 @@ export type TransferResponse = Message<"bank.v1.TransferResponse"> & {
   missing: string[];
 
   /**
-   * the outcome was recorded before, at time_ns, and nothing moved now
+   * The outcome was recorded before, at time_ns, and nothing moved now.
+   * It can be false after a lost answer, so it must not decide whether to ship an order.
    *
    * @generated from field: bool repeated = 7;
    */

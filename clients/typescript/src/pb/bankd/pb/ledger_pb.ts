@@ -176,7 +176,8 @@ export type TransferDetail = Message<"bank.v1.TransferDetail"> & {
   missing: string[];
 
   /**
-   * the outcome was recorded before, and nothing moved now
+   * The outcome was recorded before, and nothing moved now.
+   * It can be false after a lost answer, so it must not decide whether to ship an order.
    *
    * @generated from field: bool repeated = 7;
    */
@@ -1051,7 +1052,8 @@ export type TransactionOutcome = Message<"bank.v1.TransactionOutcome"> & {
   differs: string[];
 
   /**
-   * the outcome was recorded before, and nothing moved now
+   * The outcome was recorded before, and nothing moved now.
+   * It can be false after a lost answer, so it must not decide whether to ship an order.
    *
    * @generated from field: bool repeated = 9;
    */
