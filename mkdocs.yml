@@ -94,6 +94,7 @@ nav:
       - Limits: docs/reference/limits.md
       - Searches: docs/reference/searches.md
       - The outbox: docs/reference/outbox.md
+      - Backups: docs/reference/backups.md
       - Compatibility: docs/reference/compatibility.md
       - Supported versions: docs/reference/supported-versions.md
       - Python calls: docs/reference/python-api.md
