@@ -1,4 +1,12 @@
 # Three nodes, a gateway, the web server, a backup, Prometheus and Grafana on one machine, to try them: docs/operate/deploy.md.
+#
+# In this folder, run:
+#   docker compose up --build --detach
+#   docker compose exec n1 bankctl cluster health --wait
+#   docker compose exec n1 cat admin.token
+#
+# The last command shows the token for the dashboard at https://localhost:7402, the web server on port 7480, and gRPC on
+# port 50052. Prometheus is at http://localhost:9090, and Grafana on port 3000 (user and password `admin`).
 name: bank
 
 x-bank: &bank

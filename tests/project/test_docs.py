@@ -26,6 +26,7 @@ PAGES = [
     ROOT / "UPGRADING.md",
     *sorted((ROOT / "docs").rglob("*.md")),
     ROOT / "clients" / "typescript" / "README.md",
+    ROOT / "deploy" / "kubernetes" / "README.md",
     ROOT / "bench" / "README.md",
     ROOT / "tests" / "README.md",
     FAULTS_PAGE,

@@ -1,4 +1,4 @@
-# A patch for the StatefulSet of bank-cluster.yaml, for a restore: docs/operate/deploy.md.
+# A patch for the StatefulSet of bank-cluster.yaml, for a restore: deploy/kubernetes/README.md.
 # The pods have their volumes and their configuration, but run no node.
 spec:
   replicas: 3

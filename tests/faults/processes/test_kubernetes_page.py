@@ -1,7 +1,7 @@
-"""The steps of docs/operate/deploy.md for a new bank and for lost volumes, with the Kubernetes file's configuration.
+"""The steps for a new bank (docs/operate/deploy.md) and for lost volumes (deploy/kubernetes/README.md).
 
-Each pod is a process with the file's variables, TLS and tokens, on the loopback interface. `kubectl exec` is a
-stand-in. The tests themselves start and stop the pods.
+Each pod is a process with the Kubernetes file's configuration, variables, TLS and tokens, on the loopback interface.
+`kubectl exec` is a stand-in. The tests themselves start and stop the pods.
 """
 
 import os
@@ -26,7 +26,7 @@ from tests.waiting import GIVE_UP_S, wait_until
 
 pytestmark = [pytest.mark.processes, pytest.mark.faults]
 
-PAGE = (DEPLOY.parent / "docs/operate/deploy.md").read_text()
+PAGES = (DEPLOY.parent / "docs/operate/deploy.md").read_text() + (DEPLOY / "kubernetes/README.md").read_text()
 CONFIG_MAP, *_, STATEFUL_SET = yaml.safe_load_all((DEPLOY / "kubernetes/bank-cluster.yaml").read_text())
 PODS = ("bank-0", "bank-1", "bank-2")
 KUBECTL = """\
@@ -41,7 +41,7 @@ cd "$pod" && . ../"$pod".env && exec "$@"
 
 def command(title, words):
     """The one command of a section that has these words."""
-    [found] = [text for _, text, _ in typed(section_of(PAGE, title)) if words in text]
+    [found] = [text for _, text, _ in typed(section_of(PAGES, title)) if words in text]
     return found
 
 
@@ -181,7 +181,7 @@ def test_one_lost_volume_is_replaced(bank):
     for words in "cluster health", "audit":
         code, said = bank.type(BANKCTL.format(words))
         assert (code, "bank-2 has no data" in said) == (Exit.UNHEALTHY, True), said
-    bank.must(command("Lost volumes on Kubernetes", "replace-node"))
+    bank.must(command("Lost volumes", "replace-node"))
     bank.require_the_bank()
 
 
@@ -191,10 +191,10 @@ def test_two_lost_volumes_refuse_the_command_and_the_survivor_continues(bank):
     code, said = bank.type(BEGIN.replace("bank-0", "bank-1"))
     assert (code, "NOT_BEGUN" in said) == (Exit.UNAVAILABLE, True), said
     bank.stop()
-    bank.must(command("Lost volumes on Kubernetes", "force-new-cluster"))
+    bank.must(command("Lost volumes", "force-new-cluster"))
     bank.start(*PODS)
     wait_until("both are listed", lambda: bank.type(BANKCTL.format("cluster members"))[1].count("not a member") == 2)
-    bank.must(command("Lost volumes on Kubernetes", "add-node"))
+    bank.must(command("Lost volumes", "add-node"))
     bank.require_the_bank()
 
 
@@ -204,7 +204,7 @@ def test_three_lost_volumes_wait_for_the_restore_and_a_later_loss_is_recovered(b
     bank.lose(*PODS)
     bank.wait_for("or else for a restore", *PODS)
     bank.stop()
-    bank.must(re.search(r"^\$ (for n in .*sh -ec .*?done)$", section_of(PAGE, "Restore on Kubernetes"), re.M | re.S)[1])
+    bank.must(re.search(r"^\$ (for n in .*sh -ec .*?done)$", section_of(PAGES, "Restore"), re.M | re.S)[1])
     bank.start(*PODS)
     bank.require_the_bank()
     bank.processes["bank-2"].kill()

@@ -6,7 +6,6 @@ import subprocess
 
 import pytest
 
-from tests import ROOT
 from tests.project.deploy.files import DEPLOY, images_in
 from tests.project.pages import blocks
 
@@ -23,7 +22,7 @@ STEPS = ["3", "apply", "health", "2", "health", "1", "health", "0", "health"]
 
 @pytest.mark.parametrize(("passes", "steps"), [(4, STEPS), (1, STEPS[:5]), (0, STEPS[:3])])
 def test_update_stops_at_the_first_failed_check(passes, steps, tmp_path):
-    [script] = blocks(ROOT / "docs/operate/deploy.md", "bash")
+    [script] = blocks(DEPLOY / "kubernetes/README.md", "bash")
     (tmp_path / "admin.token").touch()
     ran = subprocess.run(
         ["sh", "-c", f"passes={passes}{KUBECTL}{script}"], cwd=tmp_path, capture_output=True, text=True
@@ -34,7 +33,7 @@ def test_update_stops_at_the_first_failed_check(passes, steps, tmp_path):
 
 @pytest.mark.parametrize("name", ["registry.example.com/bank-cluster", "acme/ledger"])
 def test_each_update_writes_the_pushed_tag_into_all_files(tmp_path, name):
-    [steps] = [block for block in blocks(ROOT / "docs/operate/deploy.md", "console") if "docker push" in block]
+    [steps] = [block for block in blocks(DEPLOY / "kubernetes/README.md", "console") if "docker push" in block]
     steps = steps.replace("registry.example.com/bank-cluster", name)
     folder = shutil.copytree(DEPLOY / "kubernetes", tmp_path / "bank-cluster/deploy/kubernetes")
     for release in "8.0.0", "9.0.0":
