@@ -111,7 +111,7 @@ def refusal(client):
 @pytest.mark.tools
 def test_three_new_machines_are_secured_and_get_new_certificates_while_clients_pay(machines):
     _, write = blocks_of("Three machines", DEPLOY_PAGE)
-    start, begin_bank = blocks_of("Without systemd")
+    start, begin_bank = blocks_of("Without systemd", DEPLOY_PAGE)
     _, _, connect_to_all = blocks_of("Start", DEPLOY_PAGE)
     type_all(machines, write)
     type_on_each(machines, start)
