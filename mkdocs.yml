@@ -60,6 +60,7 @@ nav:
       - Meter an API: docs/recipes/metering.md
       - Loan: docs/recipes/loan.md
       - Migrate a ledger: docs/recipes/migrate.md
+      - Move SQL tables: examples/move_in/README.md
       - Several clusters: docs/recipes/several-clusters.md
       - A marketplace: examples/marketplace/README.md
       - Usage credits: examples/credits/README.md
@@ -75,6 +76,7 @@ nav:
   - Operate:
       - Going to production: docs/operate/production.md
       - Deploy: docs/operate/deploy.md
+      - Operate on Kubernetes: deploy/kubernetes/README.md
       - Zones and regions: docs/operate/zones.md
       - Security: docs/operate/security.md
       - Monitor: docs/operate/monitor.md
@@ -104,6 +106,7 @@ nav:
       - bankctl: docs/reference/bankctl.md
       - bankd: docs/reference/bankd.md
       - Configuration: docs/reference/configuration.md
+      - Readiness and log events: docs/reference/monitoring.md
       - Payment files: docs/reference/payment-files.md
       - File formats: docs/reference/formats.md
       - Performance: docs/reference/performance.md

@@ -2,7 +2,10 @@
 #
 # Each cluster has a job of its own, because its nodes may have the same names as those of another one. Call that job
 # `bank` or `bank-NAME`, and add `-backup` for the job of its shippers. A target that never came up has no metrics, so
-# only the name of its job says what it is.
+# only the name of its job says what it is. Grafana finds the backup of a cluster by these names, too.
+#
+# Give each job a scrape_interval of at most 30 seconds. List its targets statically: service discovery drops a dead
+# node, which ends the alert about it.
 groups:
   - name: bank
     rules:

@@ -1,5 +1,5 @@
-"""What docs/operate/troubleshooting.md shows and names, and the log events in docs/operate/monitor.md, are what the
-programs say.
+"""What docs/operate/troubleshooting.md shows and names, and the log events in docs/reference/monitoring.md, are what
+the programs say.
 """
 
 import re
@@ -216,7 +216,9 @@ def test_the_page_knows_every_reason_for_which_a_node_ends():
 @pytest.mark.slow
 def test_reasons_events_and_roles_that_are_named_exist():
     reasons = re.findall(r"`(\w+)`", " ".join(first_cells("Calls fail")))
-    events = re.findall(r"`(\w+)`", " ".join(first_cells("Log events", (ROOT / "docs/operate/monitor.md").read_text())))
+    monitoring = (ROOT / "docs/reference/monitoring.md").read_text()
+    above_table = section_of(monitoring, "Log events").partition("|")[0]
+    events = re.findall(r"`(\w+)`", " ".join([above_table, *first_cells("Log events", monitoring)]))
     roles = re.findall(r"`(\w+)`", " ".join(first_cells("What state is a node in?")))
     assert min(len(reasons), len(events), len(roles)) > 5
     assert [word for word in reasons if f'"{word}"' not in SOURCES] == []
