@@ -39,6 +39,8 @@ const NOT_A_VALUE = /(?<![A-Za-z])(undefined|null|NaN)(?![A-Za-z])|\[object \w+\
 
 /** Returns a copy of `value`, an object without other fields than these. A misspelt one would count as left out. */
 export function withFields<T extends object>(name: string, value: T, fields: Fields<T>, ignored: readonly string[] = []): T {
+  // The entries of a Map are no fields, so all options would count as left out.
+  if (types.isMap(value) && value.size > 0) throw new TypeError(`${name} must be an object, not a Map: convert it with Object.fromEntries`);
   for (const field in object(name, value)) {
     if (!Object.hasOwn(fields, field) && !ignored.includes(field)) {
       throw new TypeError(`${name} cannot have a field "${field}". It can have: ${Object.keys(fields).join(', ')}`);

@@ -175,6 +175,10 @@ test('the constructor takes its options once, and refuses a Promise', async () =
   assert.throws(() => new BankClient(gateway.address, Promise.resolve(options) as never), /options must not be a Promise: await it first/);
 });
 
+test('a Map of options does not refund the whole payment', async () => {
+  await assert.rejects(bank.reverseTransaction('order', new Map([['amount', 1n]]) as never), /options must be an object, not a Map/);
+});
+
 test('a getter that returns undefined is refused where money depends on the field', async () => {
   const lacking = (field: string) => withGetters([[field, undefined]]);
   await assert.rejects(bank.reverseTransaction('order', lacking('amount')), /amount is undefined/);
