@@ -10,7 +10,7 @@ import pytest
 
 from bankctl.cli import run
 from bankctl.commands.accounts import account_import
-from bankctl.commands.history.export import lines as export
+from bankctl.commands.history.export import feed
 from bankctl.printing.output import Host
 from bankd.errors import Code, Exit, Refusal
 from bankd.status import MembershipReport
@@ -42,7 +42,7 @@ def full():
 @pytest.fixture(autouse=True)
 def small_chunks(server, monkeypatch):
     monkeypatch.setattr("bankctl.batch.tally.CHUNK_ROWS", 2)
-    monkeypatch.setattr(export, "PAGE_ROWS", 1)
+    monkeypatch.setattr(feed, "PAGE_ROWS", 1)
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ import pytest
 from bankctl.batch.layout import BatchInvalid, Naming
 from bankctl.batch.payment_file import read_batch
 from bankctl.batch.source.table import Source
-from bankctl.commands.history.export import export_file
+from bankctl.commands.history.export import export_file, feed
 from bankctl.commands.history.export import lines as export
 from bankctl.printing.columns import TEXT, Column
 from bankd.base.text.spreadsheet import exactly_for_spreadsheet, for_spreadsheet, from_spreadsheet
@@ -28,7 +28,7 @@ pytestmark = pytest.mark.slow
 @pytest.fixture(autouse=True)
 def paid(server, monkeypatch):
     """Transfers in four entries, on as many days."""
-    monkeypatch.setattr(export, "PAGE_ROWS", 3)
+    monkeypatch.setattr(feed, "PAGE_ROWS", 3)
     with SyncBankClient(server.address) as client:
         for day in range(1, 5):
             server.bank.clock_ns = int(datetime(2026, 11, day, tzinfo=UTC).timestamp()) * 10**9

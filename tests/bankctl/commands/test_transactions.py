@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 import attrs
 import pytest
 
-from bankctl.commands.history.export import lines as export
+from bankctl.commands.history.export import feed
 from bankd.client import SyncBankClient, legs
 from bankd.core.ledger.commands import SubmitTransactions, Transaction
 from bankd.core.ledger.queries import SumBalances
@@ -479,7 +479,7 @@ def test_a_statement_by_value_date_moves_rows_between_periods_and_can_be_repeate
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["all.csv", "all.jsonl"])
 def test_a_new_export_has_everything_and_is_continued_wherever_it_was_cut(ask, server, tmp_path, monkeypatch, name):
-    monkeypatch.setattr(export, "PAGE_ROWS", 2)
+    monkeypatch.setattr(feed, "PAGE_ROWS", 2)
     add_currencies(server)
     ask("transfer ext:KWD ann:KWD 1.250 --value-date 2026-11-30")
     file = tmp_path / name
@@ -497,7 +497,7 @@ def test_a_new_export_has_everything_and_is_continued_wherever_it_was_cut(ask, s
 
 @pytest.mark.parametrize("name", ["old.csv", "old.jsonl"])
 def test_an_old_export_keeps_its_columns_and_stops_before_another_currency(ask, server, tmp_path, monkeypatch, name):
-    monkeypatch.setattr(export, "PAGE_ROWS", 2)
+    monkeypatch.setattr(feed, "PAGE_ROWS", 2)
     file = tmp_path / name
     ask(f"export {file}")
     ask("currency add EUR --default")
@@ -512,7 +512,7 @@ def test_an_old_export_keeps_its_columns_and_stops_before_another_currency(ask, 
 
 
 def test_an_old_export_gets_no_part_of_a_transaction_with_another_currency(ask, currencies, tmp_path, monkeypatch):
-    monkeypatch.setattr(export, "PAGE_ROWS", 2)
+    monkeypatch.setattr(feed, "PAGE_ROWS", 2)
     ask("transfer acct1 acct2 1")
     ask(f"export {tmp_path}/old.csv --since 2023-11-14T22:13:25")
     ask("transfer acct1 acct2 1 --tx-id last")
