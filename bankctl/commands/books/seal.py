@@ -19,7 +19,8 @@ from bankctl.session.command_context import CommandContext
 from bankd.base.cluster_view import NodeView
 from bankd.base.system.file_errors import unwritable
 from bankd.base.system.temporary import temporary_path, write_new_files
-from bankd.books.export.sources import BackupSource, BankSource
+from bankd.books.export.backup_source import BackupSource
+from bankd.books.export.sources import BankSource
 from bankd.books.seal.chains import Stretch, end_of
 from bankd.books.seal.seal_file import read_seal, seal_text
 from bankd.books.seal.seals import Comparison, ReportProgress, Seal, check_seal, make_seal

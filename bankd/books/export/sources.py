@@ -1,29 +1,22 @@
-"""Read the accounts and the rows of a bank in their stored blocks, from nodes or from a backup.
+"""Read the accounts and the rows of a bank in their stored blocks, from nodes. backup_source.py reads a backup.
 
-Parquet exports and audit seals read through this module. A *row* is one record of the history, and rows are numbered
-from 0. The *head* of a state (`StateHead`) has its log index, and its numbers of accounts and of rows (`transfers`).
+Exports and audit seals read through this module. A *row* is one record of the history, and rows are numbered from 0.
+The *head* of a state (`StateHead`) has its log index, and its numbers of accounts and of rows (`transfers`).
 
 Older rows are *spilled*: a node has moved them from memory to immutable history files. Newer rows arrive in the
 encoding of snapshots. This module re-encodes them as a history file would have them, so that one decoder serves all.
 """
 
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing
 from functools import partial
-from pathlib import Path
 from typing import Protocol, TypeVar, cast
 
 from bankd.client import SyncBankClient
 from bankd.client.toolkit.reads import NodeReader
 from bankd.core.ledger.queries import BlocksFound, ReadBlocks
-from bankd.core.ledger.spilled import RowKind, of_kind
-from bankd.core.ledger.state.blocks import ROWS_MAX, AccountRows, EntryRows, StateHead, TransferRows
-from bankd.core.ledger.state.entry_runs import EntryRuns
+from bankd.core.ledger.state.blocks import AccountRows, EntryRows, StateHead, TransferRows
 from bankd.errors import BankError, NotAllowed, ProtocolError
-from bankd.storage.files.damage import damaged
 from bankd.storage.history.format import HistoryBlock, decode_block, encode_block
-from bankd.storage.replica.backup_history import BackupHistory
-from bankd.storage.replica.files import blocks_in, open_snapshot
 from bankd.types import AtLeast, LogIndex
 from bankd.wire.snapshots.block_reads import decode_blocks_found
 
@@ -134,60 +127,3 @@ def _decode_rows(row: int, body: bytes) -> list[HistoryBlock]:
     if first_row <= row:
         raise ProtocolError(f"an answer without a block for row {row}")
     return blocks
-
-
-class BackupSource:
-    """Reads a backup, without building its ledger. All that is read is verified by its checksums.
-
-    Raises:
-      FileUnusable: there is no such file, or this user may not read it.
-      SnapshotDamaged: the backup is damaged, or lacks a history file.
-      DataDirForeign: a newer release wrote it.
-    """
-
-    def __init__(self, path: Path) -> None:
-        self._snapshot = open_snapshot(path)
-        self._history = BackupHistory(self._snapshot)
-
-    def read_accounts(self, take: TakeAccounts) -> StateHead:
-        """Call `take` with each block of accounts. The snapshot is read to its end, because only that verifies it."""
-        blocks = blocks_in(self._snapshot)
-        head = next(blocks, None)
-        if not isinstance(head, StateHead):
-            raise damaged(self._snapshot.path, 0, "the head of a ledger")
-        for block in blocks:
-            if isinstance(block, AccountRows):
-                take(block, head.transfers)
-        return head
-
-    def blocks(self, begin: int, end: int) -> Iterator[HistoryBlock]:
-        """Yield the blocks from the one with row `begin` to the end of the backup. `end` does not stop them."""
-        spilled = self._history.spilled()
-        for file in of_kind(self._snapshot.header.files, RowKind.TRANSFERS):
-            reader = self._history.reader(file)
-            if begin < reader.end_row:
-                # Verify the file's hash. `content_id` hashes in steps, and yields the result last.
-                if list(reader.content_id())[-1] != file.content_id:
-                    raise damaged(reader.path, 0, f"the content {file.content_id.hex()}")
-                first_wanted = max(begin, reader.first_row)
-                block_start = reader.block_rows(first_wanted).start
-                for row in range(block_start, reader.end_row, ROWS_MAX):  # the first row of each block
-                    yield reader.block(row)
-        yield from self._blocks_in_snapshot(0 if spilled is None else spilled.rows, begin)
-
-    def _blocks_in_snapshot(self, first_row: int, begin: int) -> Iterator[HistoryBlock]:
-        """Yield the blocks of unspilled rows that reach `begin`. `first_row` is the number of the first such row."""
-        runs = EntryRuns()  # the log index and time of each row, which a snapshot stores apart from the rows
-        for block in blocks_in(self._snapshot):
-            if isinstance(block, EntryRows):
-                runs.extend(block)
-            elif isinstance(block, TransferRows):
-                end = first_row + len(block.statuses)
-                if begin < end:
-                    entries, _ = runs.rows(first_row, end, ROWS_MAX)
-                    yield decode_block(encode_block(entries, block), first_row)
-                first_row = end
-
-    def close(self) -> None:
-        with closing(self._snapshot):
-            self._history.close()

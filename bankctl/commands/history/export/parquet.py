@@ -32,9 +32,9 @@ def export_parquet(context: CommandContext, name: str, backup: str | None, node:
     if name == "-":
         raise usage("a Parquet export needs a folder, which later runs continue", "name one")
     with needing_extra("parquet", "a Parquet export"):
+        from bankd.books.export.backup_source import BackupSource
         from bankd.books.export.folder import ExportFolder
         from bankd.books.export.run import export
-        from bankd.books.export.sources import BackupSource
 
     def report_progress(rows_done: int, rows_total: int) -> None:
         # If the command is interrupted from now on, its error says how far it has come.
