@@ -42,5 +42,5 @@ def format_money(minor_units: int, exponent: int = DEFAULT_CURRENCY.exponent, co
     """Write an amount of any size with `exponent` decimals: `format_money(1250, 2, "EUR")` is "12.50 EUR"."""
     whole, fraction = divmod(abs(minor_units), 10**exponent)
     sign = "-" if minor_units < 0 else ""
-    number = f"{sign}{whole}.{fraction:0{exponent}}" if exponent else f"{sign}{whole}"
+    number = f"{sign}{whole}.{str(fraction).zfill(exponent)}" if exponent else f"{sign}{whole}"
     return f"{number} {code}" if code else number
