@@ -45,6 +45,7 @@ from bankd.errors import BankError, Exit
 from bankd.types import OPENING_ACCOUNT, LegKind, ReadMode
 
 RETRY_S: Final = 0.5  # the pause after a failed lookup
+REVERSAL: Final = "reversal"  # in the column "change", where other rows have their kind
 
 CHANGES: Final = (
     Column("position", WORD),
@@ -165,7 +166,7 @@ def note_outage(context: CommandContext, error: BankError) -> None:
 def row_of_change(change: Change, watched_account: str | None, currencies: Currencies) -> Row:
     """Return the output row of a change. With a `watched_account`, the row has the balance of that account."""
     if change.transfer is not None:
-        kind = "reversal" if change.transfer.reverses else change.transfer.kind.value
+        kind = REVERSAL if change.transfer.reverses else change.transfer.kind.value
         balance_currency = balance_values(change.transfer, watched_account, currencies)
         return {**row_of(change.transfer), **balance_currency, "change": kind, "position": change.position}
     account = change.account

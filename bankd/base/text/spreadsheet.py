@@ -8,6 +8,7 @@ of 0.2.0, which `from_spreadsheet` still needs.
 """
 
 import re
+from collections.abc import Sequence
 from typing import Final
 
 # The signs that begin a formula, some also in full width. The system's account @opening is not escaped, because scripts
@@ -27,7 +28,8 @@ _ESCAPED_CELL_FORMERLY: Final = re.compile(rf";'(?=['\"]*{_FORMULA_START_FORMERL
 
 # A number in scientific notation, such as 1.23457E+11: one digit, optional decimals, and an exponent of 2 or 3 digits.
 _SHORTENED: Final = re.compile(r"[0-9](?:[.,][0-9]+)?E\+[0-9]{2,3}", re.ASCII)
-_MONTH: Final = "(?:jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]{0,6}"  # abbreviated or in full
+_MONTHS: Final = "jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec"
+_MONTH: Final = rf"(?:{_MONTHS})[a-z]{{0,6}}"  # abbreviated or in full
 _FIRST_OF_CONVERTED: Final = "0123456789.,adfjmnostADFJMNOST"  # each first character that the next pattern allows
 # What spreadsheets take for a number, a date or a time, and then write in another way. Whole numbers of up to 11 digits
 # without a leading zero stay as they are.
@@ -42,6 +44,9 @@ _CONVERTED: Final = re.compile(
     rf"|[0-9]{{1,4}}[-/., ]{{0,2}}{_MONTH}(?:[-/., ]{{0,2}}[0-9]{{1,4}})?|true|false",
     re.ASCII | re.IGNORECASE,
 )
+# The start of a line, in lower case, that may be a formula or be converted: neither a letter nor a digit, or a digit
+# unless the line has the length and the hyphens of a UUID, or a month or a boolean.
+_SUSPECT_START: Final = re.compile(rf"\n(?:[^a-z0-9\n]|[0-9](?!.{{7}}-.{{4}}-.{{22}})|{_MONTHS}|true|false)")
 
 
 def for_spreadsheet(text: str) -> str:
@@ -62,8 +67,16 @@ def exactly_for_spreadsheet(text: str) -> str:
     return f"'{text}" if _is_converted(text) else for_spreadsheet(text)
 
 
+def column_for_spreadsheet(texts: Sequence[str]) -> Sequence[str]:
+    """Return `exactly_for_spreadsheet` of each text. Most columns need no apostrophe, which one search shows."""
+    lines = "\n" + "\n".join(texts)
+    if ";" in lines or _SUSPECT_START.search(lines.lower()):
+        return [*map(exactly_for_spreadsheet, texts)]
+    return texts
+
+
 def from_spreadsheet(cell: str, *, formerly: bool = False) -> str:
-    """Return the text without the apostrophes that the two functions above add.
+    """Return the text without the apostrophes that the functions above add.
 
     With `formerly`, the cell is read as by the first builds of 0.2.0, which kept the apostrophe of '@ann. `bankctl
     batch` derives the idempotency keys of rows from that result, so the old rule must never change.

@@ -45,6 +45,7 @@ class NodeSource:
     """Reads from the first endpoint, and fails over to the next. Raises BankError when all have failed.
 
     `NotAllowed` is raised at once. No response is older than the log index `index`, or than the accounts read so far.
+    `head` is that of the first response.
     """
 
     def __init__(
@@ -62,7 +63,7 @@ class NodeSource:
         self._on_failure = on_failure
         try:
             # Probe with a read beyond the last account. It returns no accounts, but fails if the node refuses.
-            self._accounts_from(2**63)
+            self.head = self._accounts_from(2**63).head
         except BaseException:
             self.close()
             raise

@@ -340,7 +340,7 @@ def list_changes(
     def decode(body: bytes) -> ChangesPage:
         changes, reached, more, index, age_ms, lost = codec.decode_list_changes(body)
         rollback = None if lost is None else Rollback(lost.last_position, lost.may_have_missed)
-        return ChangesPage(tuple(map(_change, changes)), reached, more, index, age_ms, rollback)
+        return ChangesPage(tuple(map(change_of, changes)), reached, more, index, age_ms, rollback)
 
     encode = partial(codec.encode_list_changes, after=position, wait_ms=round(wait_s * 1000))
     # A long poll is not traced, because a watch repeats it forever, and each poll would be a trace of its own.
@@ -499,7 +499,7 @@ def _check_row_types(rows: list[TransferRequest], first_row: int) -> None:
 _new_change: Final = fast_constructor(Change)
 
 
-def _change(change: codec.ReadChange) -> Change:
+def change_of(change: codec.ReadChange) -> Change:
     position, record, balance = change
     if isinstance(record, AccountRecord):
         return Change(position, account=account_of(record, record.created_index))

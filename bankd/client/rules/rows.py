@@ -35,7 +35,11 @@ def has_expired(hold: Hold) -> bool:
 
 def transaction_id(row: Transfer) -> str:
     """Return the id of a row's transaction, such as "order-7" for the leg "order-7#2" (rule K23)."""
-    return row.tx_id.rpartition("#")[0] if row.leg and row.legs > 1 else row.tx_id
+    return transaction_id_of(row.tx_id, row.leg, row.legs)
+
+
+def transaction_id_of(row_id: str, leg: int, legs: int) -> str:
+    return row_id.rpartition("#")[0] if leg and legs > 1 else row_id
 
 
 def charged_hold(row: Transfer) -> str:

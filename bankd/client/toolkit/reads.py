@@ -11,6 +11,7 @@ from typing import Final, TypeVar
 from bankd.client.account_operations import AccountOperations
 from bankd.client.cluster_operations import fetch_parts
 from bankd.client.core import calls, cluster_calls
+from bankd.client.core.calls import change_of as change_of
 from bankd.client.core.pending import Extension
 from bankd.client.core.records import transfer_of
 from bankd.client.operations import Client as Client

@@ -16,12 +16,12 @@ import json
 import os
 from codecs import BOM_UTF8
 from collections.abc import Iterable, Sequence
-from io import StringIO
 from typing import BinaryIO, Final
 
 import attrs
 
-from bankctl.printing.columns import Column, Row, to_csv, to_json
+from bankctl.commands.history.export.page import Page, csv_line
+from bankctl.printing.columns import Column, to_json
 from bankd.base.system.os_files import lock_file
 
 LINE_BYTES_MAX: Final = 64 * 1024  # far more than one change takes
@@ -46,7 +46,7 @@ class Lines:
         if not self.is_csv:
             return b""
         mark = BOM_UTF8 if self.has_mark else b""
-        return mark + _csv_lines([[column.key for column in self.columns]])
+        return mark + _encoded([csv_line([column.key for column in self.columns])])
 
     @property
     def first_bytes(self) -> bytes:
@@ -80,11 +80,11 @@ class Lines:
         known = [Lines(self.columns[:count], is_csv=True, has_mark=has_mark) for count in counts]
         return next((lines for lines in known if lines.head == first_line), self)
 
-    def encode(self, rows: Iterable[Row]) -> bytes:
+    def encode(self, page: Page) -> bytes:
         if self.is_csv:
-            return _csv_lines(to_csv(self.columns, rows))
-        texts = [json.dumps(to_json(self.columns, row), ensure_ascii=False, separators=(",", ":")) for row in rows]
-        return "".join([f"{text}\n" for text in texts]).encode()
+            return _encoded(page.csv_lines(self.columns))
+        objects = [to_json(self.columns, row) for row in page]
+        return _encoded([json.dumps(one, ensure_ascii=False, separators=(",", ":")) for one in objects])
 
     def position_of(self, line: bytes) -> str:
         """Return the position in a line. Raises NotContinuable if the line is not from an export."""
@@ -107,18 +107,8 @@ def without_suffix(position: str) -> str:
     return position.partition("-")[0]
 
 
-def _csv_lines(rows: Iterable[Sequence[str]]) -> bytes:
-    """Encode rows as CSV. Most rows need no quotes, and a plain join is five times as fast as the csv module."""
-    text = StringIO()
-    writer = csv.writer(text, lineterminator="\n")
-    for fields in rows:
-        line = ",".join(fields)
-        # The join adds one comma fewer than there are fields, so any further comma is inside a field.
-        if line.count(",") < len(fields) and '"' not in line and "\n" not in line and "\r" not in line:
-            text.write(f"{line}\n")
-        else:
-            writer.writerow(fields)
-    return text.getvalue().encode()
+def _encoded(lines: Iterable[str]) -> bytes:
+    return "\n".join([*lines, ""]).encode()
 
 
 class ExportFile:
@@ -191,15 +181,15 @@ class ExportFile:
         self._has_written = False
         self._end = 0
 
-    def write(self, rows: Sequence[Row]) -> None:
-        """Append rows. The first call also removes an incomplete last line, and writes the header if it is missing."""
+    def write(self, page: Page) -> None:
+        """Append lines. The first call also removes an incomplete last line, and writes a missing header."""
         if not self._has_written:
             self._has_written = True
             self._stream.seek(self._end)
             self._stream.truncate(self._end)
             if not self._end:
                 self._stream.write(self._lines.head)
-        self._stream.write(self._lines.encode(rows))
+        self._stream.write(self._lines.encode(page))
         self._stream.flush()
 
 

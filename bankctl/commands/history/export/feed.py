@@ -4,17 +4,22 @@ lines.py explains changes, positions, and narrow and wide files.
 """
 
 from bisect import bisect_left
-from collections.abc import Generator, Sequence
+from collections.abc import Generator, Iterator, Sequence
+from contextlib import contextmanager
 from functools import cached_property
 from typing import Final
 
+import attrs
+
 from bankctl.commands.history.export.export_file import Lines, NotContinuable, without_suffix
+from bankctl.commands.history.export.page import Page
 from bankctl.commands.history.watch import row_of_change
 from bankctl.ledger.currencies import Currencies
 from bankctl.ledger.lookups import Lookups
 from bankctl.ledger.rows import CARD_COLUMNS, SPENDING_COLUMNS, WATERFALL_COLUMNS
 from bankctl.printing.columns import Column, Row, has_rare_values
 from bankctl.session.command_context import HISTORY_S, PAGE_ROWS, CommandContext
+from bankd.base.terminal.terminal import Progress
 from bankd.client import Change, ChangesPage
 from bankd.client.rules.rows import transaction_id
 from bankd.errors import BankError
@@ -22,6 +27,8 @@ from bankd.types import DEFAULT_CURRENCY, LegKind, ReadMode
 
 # The currency values of a row in a default currency that has no code.
 NO_CODE: Final[Row] = {"currency": None, "exponent": DEFAULT_CURRENCY.exponent}
+# To begin reading stored blocks takes about as long as to list this many changes.
+LISTED_CHANGES_MIN: Final = 3_000
 
 
 def as_narrow(row: Row) -> Row:
@@ -43,6 +50,23 @@ def start_of_transaction(changes: Sequence[Change], offset: int) -> int:
             break
         offset -= 1
     return offset
+
+
+@attrs.frozen
+class Span:
+    """The part of the log that one pass exports, and its progress bar."""
+
+    begin: int  # a log index, like `end`
+    end: int
+    until_ns: int | None
+    _progress: Progress
+    _progress_end: int  # the log index at which the bar is full
+
+    def is_too_late(self, index: int, time_ns: int) -> bool:
+        return index > self.end or (self.until_ns is not None and time_ns >= self.until_ns)
+
+    def show_progress(self, index: int) -> None:
+        self._progress.reach(index - self.begin, self._progress_end - self.begin, "log entries")
 
 
 class ChangeFeed:
@@ -103,7 +127,7 @@ class ChangeFeed:
 
         def is_line(row: Row) -> bool:
             # Ignore apostrophes, because earlier releases escaped fewer texts in CSV.
-            return lines.encode([row]).replace(b"'", b"") == line.replace(b"'", b"")
+            return lines.encode(Page([row])).replace(b"'", b"") == line.replace(b"'", b"")
 
         is_same = any(map(is_line, rows))
         # If no variant matches, try them without a currency code. The default currency may have been given its code
@@ -134,39 +158,79 @@ class ChangeFeed:
                 high = middle
         return str(low)
 
-    def pages(self, position: str, until_ns: int | None) -> Generator[Sequence[Change], None, None]:
+    def pages(self, position: str, until_ns: int | None) -> Generator[Page, None, None]:
+        """Yield the lines of the changes that `changes` would yield.
+
+        A large export of the whole bank takes three steps. It lists changes until it is clear that many more follow.
+        Then it takes all that it can get from stored blocks. Finally it lists the rest, which is usually nothing.
+        """
+        with self._span(position, until_ns) as span:
+            listed = 0
+            for changes in self._list(position, span):
+                yield Page(self.rows(changes))
+                listed += len(changes)
+                if self._account is None and listed >= LISTED_CHANGES_MIN and self._has_many_more(changes, span):
+                    position = changes[-1].position
+                    break
+            else:
+                return
+            from bankctl.commands.history.export.block_pages import block_pages  # A small export saves this import.
+
+            for page in block_pages(self._context, position, span.end, span.is_too_late, self.rows):
+                yield page
+                position = page.position
+                span.show_progress(log_index_of(position))
+            for changes in self._list(position, span):
+                yield Page(self.rows(changes))
+
+    def changes(self, position: str, until_ns: int | None) -> Generator[Sequence[Change], None, None]:
         """Yield the changes after `position` in pages. No page ends within a transaction.
 
         Stop before `until_ns`, or at the log index that is the last one when the iteration begins.
         """
-        begin = int(position.partition("_")[0])
-        end = self._context.last_index(read=self._read)
-        more = True
-        pending: list[Change] = []
-        progress_end: int = end
+        with self._span(position, until_ns) as span:
+            yield from self._list(position, span)
+
+    @contextmanager
+    def _span(self, position: str, until_ns: int | None) -> Iterator[Span]:
+        end = progress_end = self._context.last_index(read=self._read)
         if until_ns is not None and self._context.printer.host.stderr.isatty():  # Only a terminal shows progress.
             progress_end = int(self.find(until_ns))
+        with self._context.printer.progress() as progress:
+            yield Span(log_index_of(position), end, until_ns, progress, progress_end)
+
+    def _list(self, position: str, span: Span) -> Iterator[Sequence[Change]]:
+        more = True
+        pending: list[Change] = []
 
         def is_too_late(change: Change) -> bool:
-            return change.index > end or (until_ns is not None and change.time_ns >= until_ns)
+            return span.is_too_late(change.index, change.time_ns)
 
-        with self._context.printer.progress() as progress:
-            while more:
-                page = self._fetch_page(position, PAGE_ROWS)
-                # The changes are in order, so a binary search finds the first that is too late.
-                changes = page.changes[: bisect_left(page.changes, True, key=is_too_late)]
-                position = page.position
-                more = page.more and len(changes) == len(page.changes)
-                pending += changes
-                # If the page ends inside a transaction, hold its legs back until the next page.
-                last = pending[-1].transfer if pending and more else None
-                ready_count = (
-                    start_of_transaction(pending, len(pending) - 1) if last and last.leg < last.legs else len(pending)
-                )
-                yield pending[:ready_count]
-                del pending[:ready_count]
-                if changes:
-                    progress.reach(changes[-1].index - begin, progress_end - begin, "log entries")
+        while more:
+            page = self._fetch_page(position, PAGE_ROWS)
+            # The changes are in order, so a binary search finds the first that is too late.
+            changes = page.changes[: bisect_left(page.changes, True, key=is_too_late)]
+            position = page.position
+            more = page.more and len(changes) == len(page.changes)
+            pending += changes
+            # If the page ends inside a transaction, hold its legs back until the next page.
+            last = pending[-1].transfer if pending and more else None
+            ready_count = (
+                start_of_transaction(pending, len(pending) - 1) if last and last.leg < last.legs else len(pending)
+            )
+            yield pending[:ready_count]
+            del pending[:ready_count]
+            if changes:
+                span.show_progress(changes[-1].index)
+
+    def _has_many_more(self, page: Sequence[Change], span: Span) -> bool:
+        """Guess whether LISTED_CHANGES_MIN changes follow a page, if later entries have as many changes as its own."""
+        if not page:
+            return False
+        entries = page[-1].index - page[0].index + 1
+        index = page[-1].index + entries * LISTED_CHANGES_MIN // len(page)
+        later = self._first_after(str(index)) if index < span.end else ()
+        return any(not span.is_too_late(change.index, change.time_ns) for change in later)
 
     def _first_after(self, position: str) -> Sequence[Change]:
         """Return the next change, if there is one. A page may be empty although there are more."""
@@ -188,3 +252,7 @@ class ChangeFeed:
             return self._fetch_page(after, limit)
         self._index = page.index
         return page
+
+
+def log_index_of(position: str) -> int:
+    return int(position.partition("_")[0])

@@ -20,6 +20,7 @@ import attrs
 
 from bankctl.commands.history.export.export_file import ExportFile, Lines, NotContinuable, open_for_export
 from bankctl.commands.history.export.feed import NO_CODE, ChangeFeed, as_narrow, start_of_transaction
+from bankctl.commands.history.export.page import Page
 from bankctl.commands.history.watch import CHANGES
 from bankctl.errors import Reached, usage
 from bankctl.parsing.periods import period
@@ -127,10 +128,10 @@ class Run:
         begin = self.position
         self._file.begin_again(full.narrow)
         with closing(self._source.pages(begin, self._until_ns)) as pages:
-            for rows in map(self._source.rows, pages):
-                if has_rare_values(CHANGES, rows):
+            for page in pages:
+                if page.has_rare_values(CHANGES):
                     break
-                self._write(rows)
+                self._write(page)
             else:  # All changes fit the narrow form.
                 return
         self._file.begin_again(full)
@@ -144,11 +145,13 @@ class Run:
         A file that an earlier release began lacks the columns that were added since, which are given in `lacking`. Warn
         once for each such column in which a row has a value. `name` is the file's name for that warning.
         """
-        for rows in map(self._source.rows, self._source.pages(self.position, self._until_ns)):
-            self._write([{**NO_CODE, **row} for row in rows])
-            if lost := [one.key for one in lacking if has_rare_values([one], rows)]:
-                self._context.printer.warn(f"{name} has no column for the {', '.join(lost)} of some rows ({NEW_FILE})")
-                lacking = [one for one in lacking if one.key not in lost]
+        with closing(self._source.pages(self.position, self._until_ns)) as pages:
+            for page in pages:
+                self._write(page.with_defaults(NO_CODE))
+                if lost := [one.key for one in lacking if page.has_rare_values([one])]:
+                    keys = ", ".join(lost)
+                    self._context.printer.warn(f"{name} has no column for the {keys} of some rows ({NEW_FILE})")
+                    lacking = [one for one in lacking if one.key not in lost]
 
     def continue_narrow(self, name: str) -> None:
         """Append the openings, transfers and captures to a narrow file. Warn once about a loss (WORTH_A_WARNING).
@@ -157,12 +160,12 @@ class Run:
         precedes its transaction, and raise CommandFailed (usage).
         """
         has_warned = False
-        for changes in self._source.pages(self.position, self._until_ns):
+        for changes in self._source.changes(self.position, self._until_ns):
             fitting = [one for one in changes if one.transfer is None or one.transfer.kind in PAYMENT_KINDS]
             foreign = next((one for one in fitting if self._source.other_currency(one)), None)
             if foreign is not None:
                 fitting = fitting[: start_of_transaction(fitting, fitting.index(foreign))]
-            self._write([*map(as_narrow, self._source.rows(fitting))])
+            self._write(Page([*map(as_narrow, self._source.rows(fitting))]))
             if foreign is not None:
                 code = self._source.other_currency(foreign)
                 added = f"{self.added} changes were added before it"
@@ -175,14 +178,14 @@ class Run:
                 lacks = "so it lacks transactions, holds, settings, value dates and labels"
                 self._context.printer.warn(f"{name} keeps its columns, {lacks} (for all of it, {NEW_FILE})")
 
-    def _write(self, rows: Sequence[Row]) -> None:
+    def _write(self, page: Page) -> None:
         # After an error or Ctrl-C, `context.reached` tells the user how far the export got. It is set before the write,
         # too, because even the first write may fail.
         self._context.reached = self._cut_short()
-        self._file.write(rows)
-        self.added += len(rows)
+        self._file.write(page)
+        self.added += len(page)
         self._context.reached = self._cut_short()
-        self.position = str(rows[-1]["position"]) if rows else self.position
+        self.position = page.position or self.position
 
     def _cut_short(self) -> Reached:
         return Reached(f"the export was cut short after {self.added} changes", self._resume_hint)

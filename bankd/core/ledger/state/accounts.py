@@ -233,11 +233,8 @@ class Accounts:
         """
         numbers = range(len(self.ids), len(self.ids) + len(rows.ids))
         self.numbers.update(zip(rows.ids, numbers, strict=True))
-        self.ids += rows.ids
+        self._extend_openings(rows)
         self.balances.fromlist(rows.balances)
-        self._initial_balances += rows.initial_balances
-        self._created_indexes += rows.created_indexes
-        self._created_times += rows.created_times
         self.settings.extend(rows.settings or SettingsRows.defaults(len(rows.ids)))
         self.held += array("q", [0]) * len(numbers)
         self.incoming += array("q", [0]) * len(numbers)
@@ -252,6 +249,20 @@ class Accounts:
         for row in rows.velocity:
             self._bound_fast_path(numbers[row])
         return len(self.numbers) == len(self.ids)
+
+    def extend_as_opened(self, rows: AccountRows) -> None:
+        """Append only what never changes, for a client that reads the history in blocks. This saves time and memory.
+
+        The result has `ids`, `currency`, `as_opened` and the moments of the openings, but no balances or settings.
+        """
+        self._extend_openings(rows)
+        self.settings.currencies += (rows.settings or SettingsRows.defaults(len(rows.ids))).currencies
+
+    def _extend_openings(self, rows: AccountRows) -> None:
+        self.ids += rows.ids
+        self._initial_balances += rows.initial_balances
+        self._created_indexes += rows.created_indexes
+        self._created_times += rows.created_times
 
     def interned(self, account: AccountId) -> AccountId:
         """Return the string that is stored for this account, if it exists, so that no second copy takes memory."""
