@@ -31,9 +31,6 @@ from bankd.storage.history.format import HistoryBlock
 from bankd.types import Currency, Reason
 from bankd.wire.page_token import decode_position, encode_suffix, join_suffix
 
-# Blocks name accounts by number, so all accounts are read first. With more of them for each exported row, that could
-# take longer than the blocks save.
-ACCOUNTS_PER_ROW_MAX: Final = 5
 _PLAIN_COLUMNS: Final = {"memo", "reference", "reverses", "currency", "caller", "value_date", "labels", "leg", "legs"}
 _OK: Final = int(Reason.OK)
 
@@ -66,11 +63,11 @@ class StoredPage:
     others: Sequence[Change]
 
 
-def read_changes(source: NodeSource, position: str, is_too_late: EntryTest) -> Iterator[StoredPage]:
+def read_changes(source: NodeSource, position: str, is_too_late: EntryTest, rows_min: int) -> Iterator[StoredPage]:
     """Yield the changes after a position that `list_changes` has returned, up to the last row that is not too late.
 
     No page is empty, or ends within a transaction. The caller must list the remaining changes: the accounts that were
-    opened after the last row, or everything if the rows are too few to be worth reading all accounts.
+    opened after the last row, or everything if fewer than `rows_min` rows are left.
 
     Raises BankError if all nodes have failed.
     """
@@ -79,7 +76,7 @@ def read_changes(source: NodeSource, position: str, is_too_late: EntryTest) -> I
     after, mark = decoded
     entry_row = _find_row(source, lambda index, _: index >= after.index)
     end = _find_row(source, is_too_late)
-    if (end - entry_row) * ACCOUNTS_PER_ROW_MAX < source.head.accounts:
+    if end - entry_row < rows_min:
         return
     accounts = Accounts()
     head = source.read_accounts(lambda block, _: accounts.extend_as_opened(block))

@@ -3,7 +3,6 @@
 import re
 from contextlib import contextmanager
 from datetime import UTC, datetime
-from math import inf
 from random import Random
 from zoneinfo import ZoneInfo
 
@@ -54,7 +53,7 @@ class Exporter:
         """Return the result and the content of an export that lists every change. The file stays as it was."""
         before = self.file.read_bytes() if self.file.exists() else b""
         with self.monkeypatch.context() as patch:
-            patch.setattr(feed, "LISTED_CHANGES_MIN", inf)
+            patch.setattr(feed, "LISTED_CHANGES_MIN", 10**9)
             ran = self.run(node, *flags)
         assert (ran.exit, self.pages) == (Exit.OK, []), ran.err
         content = self.file.read_bytes()
@@ -214,7 +213,7 @@ def test_an_embedded_bank_gives_the_same_bytes(exporter, monkeypatch, tmp_path):
             bank.transfer("ann", "bob", 1)
     assert bankctl("export", str(exporter.file), "--data", str(tmp_path / "bank")).err == ""
     assert exporter.by_column == 18
-    monkeypatch.setattr(feed, "LISTED_CHANGES_MIN", inf)
+    monkeypatch.setattr(feed, "LISTED_CHANGES_MIN", 10**9)
     bankctl("export", str(tmp_path / "listed.csv"), "--data", str(tmp_path / "bank"))
     assert exporter.file.read_bytes() == (tmp_path / "listed.csv").read_bytes()
 
@@ -279,7 +278,7 @@ def test_a_small_export_does_not_ask_for_blocks(exporter, monkeypatch, changes_m
     monkeypatch.setattr(feed, "LISTED_CHANGES_MIN", changes_min)
     with one_node(plain_books()) as node:
         exporter.assert_same(node, *flags)
-    assert count_calls(node, Method.GET_NODE_STATUS) == count_calls(node, Method.READ_BLOCKS) == 0
+    assert count_calls(node, Method.READ_BLOCKS) == 0
 
 
 def test_a_small_export_that_begins_with_a_batch_does_not_ask_for_blocks(exporter, monkeypatch):
@@ -290,16 +289,17 @@ def test_a_small_export_that_begins_with_a_batch_does_not_ask_for_blocks(exporte
     assert count_calls(node, Method.GET_NODE_STATUS) == 0
 
 
-def test_few_rows_are_not_worth_reading_many_accounts(exporter):
-    books, asked = (
-        Books([[create("ann", 9), create("bob"), *map(create, map(str, range(60)))], [paid(1)], [paid(2)]]),
-        [],
-    )
+@pytest.mark.parametrize(("later_entries", "looks_at_blocks"), [(2, False), (9, True)], ids=["guessed", "counted"])
+def test_few_rows_are_not_worth_reading_many_accounts(exporter, monkeypatch, later_entries, looks_at_blocks):
+    """A batch begins the export, so many later entries suggest many rows."""
+    monkeypatch.setattr(feed, "LISTED_CHANGES_MIN", 4)
+    opened = [create("ann", 99), create("bob"), *[create(f"a{number}") for number in range(158)]]
+    single = [[batch((f"s{number}", "ann", "bob", 1))] for number in range(later_entries)]
+    books, asked = Books([opened, [paid(0)], *single]), []
     books.ledger.before_read = asked.append
     with one_node(books) as node:
         exporter.assert_same(node, "--since", "2026-11-01T00:00:02")
-    assert ReadBlocks(True, 2**63) in asked
-    assert ReadBlocks(True, 0) not in asked
+    assert (count_calls(node, Method.READ_BLOCKS) > 0, ReadBlocks(True, 0) in asked) == (looks_at_blocks, False)
 
 
 def as_tenant(node):

@@ -9,7 +9,7 @@ from contextlib import closing
 from typing import Any, Final
 
 from bankctl.commands.history.export.page import Page, ValueColumns
-from bankctl.commands.history.export.stored_rows import open_nodes_if_allowed
+from bankctl.commands.history.export.stored_rows import open_nodes_quietly
 from bankctl.commands.history.watch import REVERSAL
 from bankctl.printing.columns import Row
 from bankctl.session.command_context import CommandContext
@@ -28,18 +28,19 @@ def block_pages(
     position: str,
     index: int,
     is_too_late: EntryTest,
+    rows_min: int,
     rows_of: Callable[[Sequence[Change]], Sequence[Row]],
 ) -> Iterator[Page]:
     """Yield pages of the changes after `position`, from a node that has applied the log up to `index`.
 
-    Raises OutOfTime if --timeout has expired.
+    Yield none if fewer than `rows_min` rows are left. Raises OutOfTime if --timeout has expired.
     """
     try:
-        source = open_nodes_if_allowed(context, index)
+        source = open_nodes_quietly(context, index)
         if source is None:
             return
         with closing(source):
-            for page in read_changes(source, position, is_too_late):
+            for page in read_changes(source, position, is_too_late, rows_min):
                 context.left_s()  # This checks --timeout, because pages of openings come without a call.
                 if page.plain is None:
                     yield Page(rows_of(page.others))

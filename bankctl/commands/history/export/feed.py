@@ -23,12 +23,15 @@ from bankd.base.terminal.terminal import Progress
 from bankd.client import Change, ChangesPage
 from bankd.client.rules.rows import transaction_id
 from bankd.errors import BankError
+from bankd.status import NodeStatus
 from bankd.types import DEFAULT_CURRENCY, LegKind, ReadMode
 
 # The currency values of a row in a default currency that has no code.
 NO_CODE: Final[Row] = {"currency": None, "exponent": DEFAULT_CURRENCY.exponent}
 # To begin reading stored blocks takes about as long as to list this many changes.
-LISTED_CHANGES_MIN: Final = 3_000
+LISTED_CHANGES_MIN: Final = 4_000
+# Blocks name accounts by number, so all accounts are read first. A row from a block saves the time for this many.
+ACCOUNTS_PER_ROW: Final = 8
 
 
 def as_narrow(row: Row) -> Row:
@@ -165,18 +168,20 @@ class ChangeFeed:
         Then it takes all that it can get from stored blocks. Finally it lists the rest, which is usually nothing.
         """
         with self._span(position, until_ns) as span:
-            listed = 0
+            recent_indexes = list[int]()
             for changes in self._list(position, span):
                 yield Page(self.rows(changes))
-                listed += len(changes)
-                if self._account is None and listed >= LISTED_CHANGES_MIN and self._has_many_more(changes, span):
-                    position = changes[-1].position
-                    break
+                recent_indexes += [change.index for change in changes]
+                if len(recent_indexes) >= LISTED_CHANGES_MIN:
+                    if self._are_blocks_faster(recent_indexes, span):
+                        position = changes[-1].position
+                        break
+                    recent_indexes.clear()
             else:
                 return
             from bankctl.commands.history.export.block_pages import block_pages  # A small export saves this import.
 
-            for page in block_pages(self._context, position, span.end, span.is_too_late, self.rows):
+            for page in block_pages(self._context, position, span.end, span.is_too_late, self._rows_min, self.rows):
                 yield page
                 position = page.position
                 span.show_progress(log_index_of(position))
@@ -223,14 +228,29 @@ class ChangeFeed:
             if changes:
                 span.show_progress(changes[-1].index)
 
-    def _has_many_more(self, page: Sequence[Change], span: Span) -> bool:
-        """Guess whether LISTED_CHANGES_MIN changes follow a page, if later entries have as many changes as its own."""
-        if not page:
+    def _are_blocks_faster(self, recent_indexes: Sequence[int], span: Span) -> bool:
+        """Guess whether enough changes are left to gain from blocks. `recent_indexes` are those of the last changes.
+
+        The guess assumes that later log entries have as many changes as the recent ones.
+        """
+        if self._account is not None:
             return False
-        entries = page[-1].index - page[0].index + 1
-        index = page[-1].index + entries * LISTED_CHANGES_MIN // len(page)
+        if not self._status.digest:  # The caller is a tenant. If it asked for blocks, the node would log a denied call.
+            return False
+        changes_needed = LISTED_CHANGES_MIN + self._rows_min
+        recent_entries = recent_indexes[-1] - recent_indexes[0] + 1
+        index = recent_indexes[-1] + recent_entries * changes_needed // len(recent_indexes)
         later = self._first_after(str(index)) if index < span.end else ()
         return any(not span.is_too_late(change.index, change.time_ns) for change in later)
+
+    @property
+    def _rows_min(self) -> int:
+        """The fewest rows that are worth reading all accounts."""
+        return self._status.accounts // ACCOUNTS_PER_ROW
+
+    @cached_property
+    def _status(self) -> NodeStatus:
+        return self._context.bank.cluster.node_status(timeout_s=self._context.at_most_s(HISTORY_S))
 
     def _first_after(self, position: str) -> Sequence[Change]:
         """Return the next change, if there is one. A page may be empty although there are more."""

@@ -60,16 +60,13 @@ def open_nodes(
         raise
 
 
-def open_nodes_if_allowed(context: CommandContext, index: int) -> "NodeSource | None":
+def open_nodes_quietly(context: CommandContext, index: int) -> "NodeSource | None":
     """Return a source that has the log up to `index`, for a command that can do without one.
 
-    Return None if the cluster is newer than this release, or if the caller is a tenant. A tenant does not try, because
-    the node would log a denied call. Raises BankError if all nodes have failed, or are too old.
+    Return None if the cluster is newer than this release. Raises BankError if all nodes have failed, or are too old.
     """
     view = ask_nodes(context)
-    if _is_newer(view) or not view.shows_bank:
-        return None
-    return _open(context, _best_first(view), index, context.printer.detail)
+    return None if _is_newer(view) else _open(context, _best_first(view), index, context.printer.detail)
 
 
 def _is_newer(view: ClusterView) -> bool:
