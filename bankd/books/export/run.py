@@ -16,6 +16,7 @@ from bankd.books.export.accounts import Accounts, currencies_table
 from bankd.books.export.folder import OTHER_FOLDER, ExportFolder
 from bankd.books.export.history import OPENING, History
 from bankd.books.export.sources import BankSource
+from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.errors import FileUnusable
 from bankd.storage.history.format import HistoryBlock
 
@@ -106,7 +107,9 @@ def _blocks(source: BankSource, accounts: Accounts, row: int) -> Iterator[Histor
     end = accounts.head.transfers
     if begin >= end:
         return
-    for block in source.blocks(begin, end):
+    # A node cuts its rows in memory into blocks from the row that was asked for, and those in files at multiples of
+    # ROWS_MAX. Begin at such a multiple, or two blocks would overlap if the node moves its rows to files meanwhile.
+    for block in source.blocks(begin - begin % ROWS_MAX, end):
         accounts.catch_up(block)
         if row < min(block.first_row + len(block), end):
             yield block

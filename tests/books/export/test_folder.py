@@ -335,3 +335,18 @@ def test_accounts_from_a_node_that_is_behind_the_folder_at_first_are_brought_up_
 
 def test_one_row_is_named_in_the_singular(tmp_path):
     assert "  1 row added   1 row and " in Books([[create("ann", 100)]]).export(tmp_path).out
+
+
+def test_folder_is_continued_although_the_node_moves_its_rows_to_files_meanwhile(tmp_path):
+    def move_rows(query):
+        if isinstance(query, ReadBlocks) and not query.of_accounts and query.first > 1000:
+            books.ledger.spill()
+            books.ledger.forget()
+
+    books = Books([[create("ann", 10_000), create("bob")], paid("first", 3)])
+    books.ledger.files.file_rows = 1024
+    assert books.export(tmp_path / "out").exit is Exit.OK
+    books.add(*[paid(f"later{number}-", 800) for number in range(4)])
+    books.ledger.before_read = move_rows
+    assert (books.export(tmp_path / "out").exit, books.ledger.files.read > 0) == (Exit.OK, True)
+    assert_exported(tmp_path / "out", books.ledger)
