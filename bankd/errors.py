@@ -162,7 +162,8 @@ class BankError(Exception):
     the same request may be sent again, with the same id. `metadata` has the ids and amounts concerned, as strings.
 
     `args` has the message, and then a dict with the other fields. Both are plain JSON, and `type(error)(*error.args)`
-    makes the error again. That is how task queues such as Celery carry an error to another process.
+    makes the error again. That is how task queues such as Celery carry an error to another process. The error keeps
+    its class there if that process has imported `bankd.errors`.
     """
 
     __reduce__ = _reduce

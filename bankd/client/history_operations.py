@@ -227,7 +227,10 @@ class HistoryOperations(Client, Protocol):
         log index. 0 is before the first change. Without `after` it begins now. It ends after `duration_s` seconds, or
         never if that is None. With `kinds`, it yields rows of these kinds in place of transfers and captures.
 
-        It has a connection of its own. It has no gaps and no repeats, even across lost connections and new leaders.
+        A new change arrives within about a tenth of a second. A slow reader falls behind, but loses nothing and delays
+        no other client.
+
+        The watch has its own connection. It has no gaps and no repeats, even across lost connections and new leaders.
         If a restore has gone back to before `after`, the watch logs one warning to "bankd.client", and continues. To
         act on that, use `watch_pages` and the `rollback` of its pages.
 

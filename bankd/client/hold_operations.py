@@ -145,7 +145,8 @@ class HoldOperations(Client, Protocol):
         below. `legs.capture` has the details.
 
         The capture has an id of its own, `tx_id`. A repeated call gets the first response, even after the hold has
-        ended. `reverse` pays a capture back.
+        ended. `reverse` pays a capture back. The capture's row does not inherit the hold's memo, so pass the memo again
+        if statements should show it.
 
         Raises:
           HoldNotOpen: the hold has ended or is past its expiry, or it never opened. This error and the next three use

@@ -247,7 +247,8 @@ class Change:
 
     `position` is the place right after this change, so a watch that begins `after` it continues with the next one. A
     position means the same on every node, forever. Store all of it, as a string: it ends with letters that make another
-    bank refuse it.
+    bank refuse it. "5_1-qzdxzxipgttasjg" is the position after the first change of log entry 5. To compare two
+    positions, use the numbers before the hyphen.
     """
 
     position: str
@@ -344,6 +345,8 @@ class Rollback:
     `last_position` is that of the last change that survived, of any account and kind. Changes after it that the program
     has handled are lost. With `may_have_missed`, the watch followed another history than the restored one, so it may
     also never have seen some changes up to `last_position`.
+
+    The program may find nothing to undo, because a page's position also advances over log entries without changes.
     """
 
     last_position: str

@@ -56,9 +56,33 @@ class SyncBankClient:
     of these, and further calls wait in a queue. Forked processes may share a client, too (gunicorn --preload,
     celery, multiprocessing), and each makes its own connections.
 
+    The client fails over by itself. It leaves a node that has been silent for 2 seconds, even if each call times out or
+    is cancelled earlier. With a timeout of 0.2 seconds or more, a program that keeps calling succeeds again within 5
+    seconds of the election.
+
+    The logger "bankd.client.outages" warns once when an outage begins (`bank_unavailable`), if your program has set up
+    logging. It logs `bank_available` at the level INFO when a call succeeds again. If the cluster had no leader, a
+    stale read does not count.
+
+    A signal handler may pay with this client, and close it, even in the middle of a call. A handler's exception, such
+    as an alarm's TimeoutError, ends the interrupted call and reaches your program. Treat an interrupted write as
+    pending. If the handler raises a `BankError` while a write waits, the write ends with `OutcomeUnknown` instead, so
+    that it does not look refused.
+
+    A route of FastAPI can return a result as it is, also inside a dict or a list. The JSON then has amounts as strings.
+    If you annotate the route, name the class of the result, or `Any`. Use the result's `to_dict()` for `-> dict`, for
+    Django's `JsonResponse` and sessions, for a Flask view, and for the arguments and the result of a Celery task.
+    Results can be pickled, as Django's cache does.
+
+    Templates of Django and Jinja see the attributes of a result, so `{% if payment.amount < 0 %}` works. Their filters
+    get numbers too, as in `sort(attribute="amount")`, so give them amounts of one currency. For all else, Jinja's
+    filters get the values of `to_dict()`, such as a day as a string.
+
     Args:
-      endpoints: one host:port, or several, separated by commas or in a sequence. Any node will do, because the client
-        finds the leader.
+      endpoints: one host:port, or several, separated by commas or in a sequence. One is enough, such as that of a load
+        balancer, because every node forwards calls. The client looks for the leader on a second connection, and moves
+        there only when the leader has responded. If a host name has several addresses, the client tries each until a
+        node responds.
       cluster: the name of the cluster. The client refuses a cluster with another name.
       timeout_s: the default time limit of a call in seconds, from looking up a name to the last try. Each method takes
         a `timeout_s` of its own.
@@ -72,8 +96,10 @@ class SyncBankClient:
       token: a token that says who the client is. It is sent only over TLS, or to this machine. A new write with this
         token in an id or a string raises `InvalidArgument`, because the history would keep it forever. To replace the
         token while the program runs, pass a function that returns it. The client calls the function for each new
-        connection, and once more when a node refuses the token. It must return quickly, and must not be async. If it
-        raises, the call raises `NotAllowed` with the reason `TOKEN_UNUSABLE`.
+        connection, and once more when a node refuses the token. It must not be async, and must return quickly, because
+        no timeout interrupts it. If it raises, the call raises `NotAllowed` with the reason `TOKEN_UNUSABLE`, or
+        `OutcomeUnknown` if a write was already sent. The client hides the token in its variables, so an error tracker
+        does not find it in the client's frames.
       local_node: a node in this process. `bankd.embedded` passes it.
       id_prefix: a prefix of at most 64 bytes for every id that the client makes. Set it if the caller's permissions
         allow only ids with this prefix. An id that you give is sent as it is.

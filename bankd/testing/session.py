@@ -145,6 +145,9 @@ class Opening(Generic[C]):
 def open_memory_bank(*, start: date | str = START, seed: int | None = None) -> Opening[SyncMemoryBank]:
     """Return a context manager for a new bank in memory, with one node. It gives a blocking client with a `clock`.
 
+    The first bank of a process imports the node, which takes about a second. After that, a new bank takes 13 ms and a
+    faulty one 90 ms (median CPU time on a virtual machine with two cores).
+
     Args:
       start: what the bank's clock shows at first: a datetime with a time zone, or a date for its start in UTC.
       seed: decides the ids that the client makes. The default is a new one each time. BANKD_SEED wins over both.
@@ -155,9 +158,12 @@ def open_memory_bank(*, start: date | str = START, seed: int | None = None) -> O
 def open_faulty_bank(*, start: date | str = START, seed: int | None = None) -> Opening[SyncFaultyBank]:
     """Return a context manager for a new bank in memory, with three nodes and a client that has `faults`.
 
-    The arguments are those of `open_memory_bank`. `seed` also decides the random faults.
+    The arguments are those of `open_memory_bank`. `seed` also decides the random faults. The same seed gives the same
+    faults if your code makes the same calls in the same order. The client's timeouts run in simulated time, so a test
+    does not wait for them.
 
-    An error that leaves the block gets a note with the faults that have happened, and with the seed.
+    An error that leaves the block gets a note with the faults that have happened, and with the seed. With unittest's
+    `enterContext`, a failure does not show the seed, so give a `seed` if you use random faults there.
 
     Raises:
       AssertionError: at the end of the block, if no call has met a fault that was planned.

@@ -62,12 +62,14 @@ class Payment:
 
     For an open hold, `amount` is what is still held. For a refused payment or an ended hold, it is what would have
     moved. So add up only the payments that have `moved`. A refund is a payment of its own, and changes no `amount`.
+    An account's lines that have `moved` add up to its balance, less its `initial_balance`. Its "held" lines add up to
+    its `incoming` less its `held`. An extension of a hold has no line.
 
     A *charge* is a leg, or a later capture of the line's holds, that moved money and is not itself a refund. `refunded`
     is how much of the line's charges has been paid back, in the line's `currency`, and is at most their total. Money
     counts if it returns to an account that paid at least as much as it got, such as alice. A fee that returns to the
     shop does not count, because the shop got more than it paid. Money that returns to such an account counts only if
-    the call of `refund` named the account in its argument `payer`.
+    the refund named the account in its argument `payer`.
 
     The state is "refunded" once every charge is reversed in full. Until then it is "partly refunded" if `refunded` is
     more than 0.

@@ -230,6 +230,9 @@ class SpendingOperations(Client, Protocol):
         Each hold gives what it still has, after any extensions and captures. So each hold that is charged costs a read.
         The last hold of the reservation costs none if it was placed with enough.
 
+        If you extend one hold of a reservation, extend all. If you release one hold, or capture all of it, this call
+        raises `HoldNotOpen`, so also end the others yourself.
+
         With `beyond_hold`, `amount` may be more than is held, and the reservation may have expired. The reservation's
         sources pay the excess in their order. A source's `AtMost` caps its hold and its part of the excess together.
         With `force`, the last source goes into debt for what the others lack. With `force` or with one source, velocity
@@ -237,6 +240,10 @@ class SpendingOperations(Client, Protocol):
 
         `beyond_hold` costs a read for each hold, and with `force` also for each source. The caller needs the
         permissions for the sources. After an expiry, only `tx_id` prevents a second charge.
+
+        A charge after an expiry takes the reservation's memo, reference and labels where you give none. It also names
+        the expired hold, if need be in a last leg that moves nothing. So an undo of the order finds or names the
+        charge, whatever its texts are.
 
         The settlement, which is returned, is one transaction with the id `tx_id`. A repeated call gets the first
         response. To refund it, pass this id to `reverse_transaction`.

@@ -67,6 +67,7 @@ def to_pandas(rows: Iterable[Transfer] | Iterable[Account]) -> "pd.DataFrame":
     frame has the columns of both transfers and accounts.
 
     A history has refused transfers, too, so select the rows that are `ok` before you add up their `amount`.
+    Do not build a frame from `to_dict()`, whose amounts are strings.
 
     Raises:
       TypeError: the rows are neither all transfers nor all accounts.
