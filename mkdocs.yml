@@ -94,6 +94,7 @@ nav:
       - Known limits: docs/reference/known-limits.md
       - Rules: docs/reference/rules.md
       - Limits: docs/reference/limits.md
+      - Refunds: docs/reference/refunds.md
       - Searches: docs/reference/searches.md
       - The outbox: docs/reference/outbox.md
       - Backups: docs/reference/backups.md
