@@ -1,4 +1,4 @@
-"""The caveats of guide/transactions.md and guide/holds.md, which no example on those pages shows, are true."""
+"""The manual's caveats on transactions and holds, which none of its examples shows, are true."""
 
 from datetime import timedelta
 
