@@ -36,8 +36,8 @@ class Unreadable(Exception):
     """The file as a whole cannot be used. The arguments are why, and what to do."""
 
 
-def too_large(limit_bytes: int) -> Unreadable:
-    return Unreadable(f"is larger than {byte_size(limit_bytes)} when it is unpacked", "cut it into several files")
+def too_large(limit_bytes: int, advice: str = "cut it into several files") -> Unreadable:
+    return Unreadable(f"is larger than {byte_size(limit_bytes)} when it is unpacked", advice)
 
 
 @attrs.frozen

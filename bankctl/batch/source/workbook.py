@@ -41,6 +41,7 @@ from bankctl.batch.source.csv_file import TITLE_ROWS_MAX, Header, find_header
 from bankctl.batch.source.numbers import FLOAT_DIGITS_MAX, UNITS_ADVICE, exact_text, is_whole
 from bankctl.batch.source.table import FILE_BYTES_MAX, Source, Unreadable, too_large
 from bankctl.batch.source.versions import FileVersions, RowIn030
+from bankctl.batch.source.xlsx_parts import SAVE_AS_XLSX
 from bankctl.batch.source.xlsx_sheets import Area, Book, Cell, Row, Sheet, is_blank, unescape
 from bankctl.batch.source.xlsx_totals import Totals
 from bankd.base.text.currency_signs import is_known_sign
@@ -89,7 +90,7 @@ def to_csv(source: Source, layout: Layout, sheet_name: str | None, warn: Warn) -
         content = converter.convert()
     except _DAMAGED as error:
         why = f"it lacks {error}" if isinstance(error, KeyError) else str(error) or "it ends too early"
-        raise Unreadable(f"cannot be read as a workbook: {why:.200}", "save it as .xlsx or as CSV") from None
+        raise Unreadable(f"cannot be read as a workbook: {why:.200}", SAVE_AS_XLSX) from None
     if converter.has_whole_amounts and not (source.units or converter.shows_decimals):
         raise Unreadable("does not say what its amounts count, because none is shown with decimals", UNITS_ADVICE)
     units = source.units or "major"
@@ -110,7 +111,7 @@ def _choose_sheet(sheets: Sequence[Sheet], name: str | None, has_columns: Callab
         return words([repr(sheet.title) for sheet in sheets])
 
     if not sheets:
-        raise Unreadable("has no sheet with cells", "save it as .xlsx or as CSV")
+        raise Unreadable("has no sheet with cells", SAVE_AS_XLSX)
     if name is not None:
         spellings = (name.casefold(), unescape(name).casefold())  # bankctl 0.3.0 needed the escapes.
         if named := [sheet for sheet in sheets if sheet.title.casefold() in spellings]:

@@ -11,13 +11,14 @@ The other limits are far above what a spreadsheet writes, and bound what the XML
 """
 
 import posixpath
+import re
 from collections.abc import Iterator, Mapping
 from io import BytesIO
-from typing import Final, NoReturn
+from typing import IO, Final, NoReturn
 from xml.parsers import expat
 from zipfile import ZIP_DEFLATED, ZIP_STORED, ZipFile
 
-from bankctl.batch.source.table import too_large
+from bankctl.batch.source.table import Unreadable, too_large
 from bankd.base.text.units import byte_size
 
 UNPACKED_BYTES_MAX: Final = 128 * 1024 * 1024  # several hundred thousand payments; XML is slow to parse
@@ -26,6 +27,18 @@ ELEMENT_BYTES_MAX: Final = 1024 * 1024  # of a tag with its text; a cell of Exce
 DEPTH_MAX: Final = 100
 NAMES_MAX: Final = 10_000  # different names of elements, attributes and namespaces in one part
 NAMESPACE_CHARS_MAX: Final = 1000  # The parser repeats it in every name.
+EMPTY_ROWS_BYTES: Final = 1024 * 1024  # So much XML without a value means thousands of empty rows.
+
+SAVE_AS_XLSX: Final = "save it as .xlsx or as CSV"
+EMPTY_ROWS: Final = "it has many empty rows with formatting: delete the rows below the data, or save it as CSV"
+# Other spreadsheets that are ZIP archives, by a part that only they have.
+OTHER_FORMATS: Final = {
+    "content.xml": "an OpenDocument file, such as .ods",
+    "xl/workbook.bin": "a binary workbook, .xlsb",
+}
+
+_ROW_TAG: Final = re.compile(rb"<(?:\w+:)?row\b")
+_VALUE_TAG: Final = re.compile(rb"<(?:\w+:)?(?:v|is)\b")  # a stored value, or an inline text
 
 Attributes = Mapping[str, str]
 Element = tuple[str, str, Attributes, str]  # the name of its parent, its own name, its attributes, and its text
@@ -35,38 +48,73 @@ class Parts:
     """The parts of one file. Each method raises ValueError, or an error of `zipfile`, `zlib` or `expat`."""
 
     def __init__(self, content: bytes) -> None:
-        """Open a workbook's ZIP archive. Raises Unreadable if the parts are too large."""
+        """Open a workbook's ZIP archive. Raises Unreadable if it has another format, or the parts are too large."""
         self._archive = ZipFile(BytesIO(content))
         self._names = frozenset(self._archive.namelist())
+        self._names_by_key = {_key_of(name): name for name in self._archive.namelist()}
+        for name, other_format in OTHER_FORMATS.items():
+            if name in self and "xl/workbook.xml" not in self:
+                raise Unreadable(f"is {other_format}", SAVE_AS_XLSX)
         if sum(part.file_size for part in self._archive.infolist()) > UNPACKED_BYTES_MAX:
+            if self._has_many_empty_rows():
+                raise too_large(UNPACKED_BYTES_MAX, EMPTY_ROWS)
             raise too_large(UNPACKED_BYTES_MAX)
 
     def __contains__(self, name: str) -> bool:
-        return name in self._names
+        return self._stored_name(name) in self._names
+
+    def _stored_name(self, name: str) -> str:
+        """Return a part's name as the archive spells it."""
+        return name if name in self._names else self._names_by_key.get(_key_of(name), name)
+
+    def _open(self, name: str) -> IO[bytes]:
+        if name not in self:
+            raise ValueError(f"it lacks the part {name}")
+        part = self._archive.getinfo(self._stored_name(name))
+        # The format allows no other methods, and `zipfile` would unpack them without a limit.
+        if part.compress_type not in (ZIP_STORED, ZIP_DEFLATED):
+            raise ValueError(f"its part {name} is not compressed as in a workbook")
+        return self._archive.open(part)
+
+    def _has_many_empty_rows(self) -> bool:
+        """Return whether the largest part has a long stretch of rows without values.
+
+        A border on whole columns can make a spreadsheet store a million such rows. Parsing them would take minutes, so
+        this only searches the bytes, and no more than UNPACKED_BYTES_MAX of them.
+        """
+        largest = max(self._archive.infolist(), key=lambda part: part.file_size)
+        with self._open(largest.filename) as part:
+            chunks = (part.read(EMPTY_ROWS_BYTES) for _ in range(UNPACKED_BYTES_MAX // EMPTY_ROWS_BYTES))
+            return any(_ROW_TAG.search(chunk) and not _VALUE_TAG.search(chunk) for chunk in chunks)
 
     def elements(self, name: str) -> Iterator[Element]:
         """Yield each element of a part when it ends, so children come before their parent."""
-        if name not in self:
-            raise ValueError(f"it lacks the part {name}")
-        # The format allows no other methods, and `zipfile` would unpack them without a limit.
-        if self._archive.getinfo(name).compress_type not in (ZIP_STORED, ZIP_DEFLATED):
-            raise ValueError(f"its part {name} is not compressed as in a workbook")
         parser = _Parser()
-        with self._archive.open(name) as part:
+        with self._open(name) as part:
             while chunk := part.read(STEP_BYTES):
                 yield from parser.feed(chunk)
         yield from parser.feed(b"")
 
     def relationships(self, name: str, kind: str) -> dict[str, str]:
         """Return the parts of one kind, such as "table", that a part refers to, by the id of the reference."""
-        folder, file = posixpath.split(name)
+        folder, file = posixpath.split(_with_slashes(name))
         listing = posixpath.join(folder, "_rels", f"{file}.rels")
         targets: dict[str, str] = {}
         for _, element, attributes, _ in self.elements(listing) if listing in self else ():
             if element == "Relationship" and attributes["Type"].endswith(f"/{kind}"):
-                path = posixpath.join("/", folder, attributes["Target"])
-                targets[attributes["Id"]] = posixpath.normpath(path).lstrip("/")
+                path = posixpath.join("/", folder, _with_slashes(attributes["Target"]))
+                targets[attributes["Id"]] = self._stored_name(posixpath.normpath(path).lstrip("/"))
         return targets
+
+
+def _with_slashes(name: str) -> str:
+    """Replace the backslashes that some Windows programs write in the name of a part."""
+    return name.replace("\\", "/")
+
+
+def _key_of(name: str) -> str:
+    """Return what all spellings of a part's name have in common. ECMA-376 Part 2 says that case does not count."""
+    return _with_slashes(name).lower().lstrip("/")
 
 
 class _Parser:

@@ -137,3 +137,53 @@ def test_only_a_number_needs_its_style(ask):
     assert ask("batch -", stdin=workbook([HEADER, row])).err == "1 row: 1 committed\n"
     amount = '<c s="7"><v>2.5</v></c>'  # Without its style, it may be a date or a percentage.
     assert ask("batch -", stdin=workbook([HEADER, ["acct1", "acct2", amount]])).exit is Exit.USAGE
+
+
+@pytest.mark.parametrize("respell", [lambda name: name.replace("/", "\\"), str.upper, str.title])
+def test_part_names_may_have_backslashes_or_another_case(ask, respell):
+    parts = {respell(name): text for name, text in parts_of([HEADER, ROW]).items()}
+    assert ask("batch -", stdin=zipped(parts)).err == "1 row: 1 committed\n"
+
+
+def test_reference_to_a_part_may_have_backslashes_or_another_case(ask):
+    parts = parts_of([HEADER, ROW])
+    listing = "xl/_rels/workbook.xml.rels"
+    parts[listing] = parts[listing].replace("worksheets/sheet1.xml", "..\\XL\\Worksheets\\Sheet1.xml")
+    assert ask("batch -", stdin=zipped(parts)).err == "1 row: 1 committed\n"
+
+
+def test_part_with_the_exact_name_is_read_as_it_always_was(ask):
+    other = parts_of([HEADER, ["acct1", "acct2", 9.5]])[SHEET]
+    parts = {SHEET.upper(): other, **parts_of([HEADER, ROW]), SHEET.title(): other}
+    assert "  2.50  " in ask("batch -", stdin=zipped(parts)).out
+
+
+@pytest.mark.parametrize(
+    ("names", "said"),
+    [
+        (["mimetype", "content.xml", "META-INF/manifest.xml"], "is an OpenDocument file, such as .ods"),
+        (["[Content_Types].xml", "xl/workbook.bin", "xl/styles.bin"], "is a binary workbook, .xlsb"),
+    ],
+)
+def test_refusal_of_another_kind_of_workbook_names_it(ask, names, said):
+    ran = ask("batch -", stdin=zipped(dict.fromkeys(names, "")))
+    assert (ran.exit, ran.err) == (
+        Exit.USAGE,
+        f"error: USAGE: - {said} (nothing was sent; save it as .xlsx or as CSV)\n",
+    )
+
+
+@pytest.mark.parametrize(
+    ("cell", "advice"),
+    [
+        ('<c s="1"/>', "it has many empty rows with formatting: delete the rows below the data, or save it as CSV"),
+        ("<c><v>1</v></c>", "cut it into several files"),
+        ('<c t="inlineStr"><is><t>a</t></is></c>', "cut it into several files"),
+    ],
+)
+def test_sheet_that_is_too_large_is_told_if_its_rows_are_empty(ask, monkeypatch, cell, advice):
+    monkeypatch.setattr("bankctl.batch.source.xlsx_parts.UNPACKED_BYTES_MAX", 2 * 1024 * 1024)
+    parts = parts_of([HEADER, ROW])
+    parts[SHEET] = parts[SHEET].replace("</sheetData>", f"<row>{cell * 5}</row>" * 50_000 + "</sheetData>")
+    ran = ask("batch -", stdin=zipped(parts))
+    assert ran.err == f"error: USAGE: - is larger than 2.0 MiB when it is unpacked (nothing was sent; {advice})\n"
