@@ -90,7 +90,7 @@ class OutOfTime(CommandFailed):
 
 
 # All exceptions that can end a command and are not bugs.
-EXPECTED_ERRORS: Final = (KeyboardInterrupt, CommandFailed, BankError, NodeError, OSError)
+EXPECTED_ERRORS: Final = (KeyboardInterrupt, CommandFailed, BankError, NodeError, OSError, MemoryError)
 
 
 def usage(message: str, hint: str = "see bankctl --help") -> CommandFailed:
@@ -315,6 +315,12 @@ def failure_of_exception(error: BaseException, reached: Reached | None) -> Failu
             failure = failure_of(error, has_written=reached is not None)
         case NodeError():  # its message is complete, too
             return failure_of_file(error)
+        case MemoryError():
+            error.__traceback__ = None  # Its frames hold the data that has filled the memory.
+            advice = "raise the limit of its container or of ulimit, or use a machine with more"
+            hint = Hint(advice, changed_nothing=True).text(has_written=reached is not None)
+            message = "bankctl has run out of memory"
+            failure = Failure(Exit.UNAVAILABLE, Code.RESOURCE_EXHAUSTED, "OUT_OF_MEMORY", message, hint)
         case OSError(filename=None):  # An error without a file name comes from writing to stdout.
             message = f"the result could not be written: {error.strerror}"
             hint = "" if reached else f"{NOTHING_CHANGED}; check where stdout goes, then try again"

@@ -10,6 +10,7 @@ from zipfile import ZIP_DEFLATED, ZipFile
 import pytest
 
 from bankctl.batch.source import loading
+from bankctl.batch.source.csv_file import csv_rows
 from bankctl.batch.source.json_file import line_values
 from bankctl.batch.source.table import Unreadable
 from bankd.errors import Exit
@@ -48,6 +49,75 @@ def test_stream_is_read_whole_up_to_the_limit_and_little_further(monkeypatch):
     monkeypatch.setattr(loading, "FILE_BYTES_MAX", 12)
     assert loading.read_in_steps(BytesIO(b"0123456789ab")) == b"0123456789ab"
     assert len(loading.read_in_steps(BytesIO(bytes(100)))) == 16
+
+
+@pytest.mark.parametrize("first_cell", ["a", '"a,b"', '"a\n,""b"" ,"'])
+def test_row_may_have_16384_cells(first_cell):
+    [(_, cells)] = csv_rows(first_cell + "," * 16_383, ",")
+    assert len(cells) == 16_384
+    [(_, error)] = csv_rows(first_cell + "," * 16_384, ",")
+    assert "more than 16,384 cells" in str(error)
+
+
+def test_cells_are_counted_over_all_lines_of_a_row_and_not_inside_quotes():
+    assert [len(cells) for _, cells in csv_rows(('a,"' + ("," * 20_000 + "\n") * 2 + '"\n') * 2, ",")] == [2, 2]
+    assert [len(cells) for _, cells in csv_rows(('"\n"' + "," * 9_999 + "\n") * 2, ",")] == [10_000, 10_000]
+    [(_, error)] = csv_rows('"\n"' + "," * 10_000 + '"\n"' + "," * 10_000, ",")
+    assert "more than 16,384 cells" in str(error)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("command", "header"),
+    [
+        ("batch", "from,to,amount\n"),
+        ("account import", "account,initial_balance\n"),
+        ("reconcile --account acct1 --month 2026-11", "reference,amount\n"),
+    ],
+)
+@pytest.mark.parametrize(
+    ("line", "row"),
+    [
+        (1, "," * MIB),
+        (2, "," * MIB),
+        (2, '"a" ,' * (MIB // 5)),
+        (2, ('"\n"' + "," * 1021) * 1024),
+        (2, '"a"b' + "," * MIB),
+    ],
+    ids=["header", "commas", "padded quotes", "many lines", "stray quote"],
+)
+def test_row_with_too_many_cells_is_refused_before_they_are_in_memory(ask, command, header, line, row):
+    ask(f"{command} - --format csv", stdin=header.encode())  # This imports the command.
+    content = (header * (line - 1) + row).encode()
+    with memory_below(8 * MIB):  # A list of a million cells alone takes that much.
+        ran = ask(f"{command} - --format csv", stdin=content)
+    assert (ran.exit, f"-:{line}: the row has more than 16,384 cells" in ran.err) == (Exit.USAGE, True), ran.err
+
+
+def run_out_of_memory(*_):
+    raise MemoryError
+
+
+def test_lack_of_memory_is_one_line(ask, monkeypatch):
+    monkeypatch.setattr(loading, "read_in_steps", run_out_of_memory)
+    ran = ask("batch - --format csv")
+    assert ran.exit is Exit.UNAVAILABLE
+    assert ran.err == (
+        "error: OUT_OF_MEMORY: bankctl has run out of memory "
+        "(nothing was changed; raise the limit of its container or of ulimit, or use a machine with more)\n"
+    )
+
+
+def test_lack_of_memory_after_a_payment_says_what_was_paid(ask, monkeypatch):
+    def first_chunk_only(plan):
+        yield [next(plan.steps())]
+        run_out_of_memory()
+
+    monkeypatch.setattr("bankctl.batch.plan.Plan.chunks", first_chunk_only)
+    ran = ask("batch - --format csv", stdin=b"from,to,amount\nacct1,acct2,2.50\nacct1,acct2,1.00\n")
+    assert (ran.exit, "nothing was changed" in ran.err) == (Exit.UNAVAILABLE, False)
+    assert "bankctl has run out of memory; 2 rows: 1 committed, 1 not sent" in ran.err
+    assert "send the same file again" in ran.err
 
 
 @pytest.mark.slow

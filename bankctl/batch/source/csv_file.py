@@ -27,6 +27,8 @@ would be lost. That is an error, too (see `typing_slips`).
 
 All these checks are heuristics. With --expect-total (`has_total`), the caller checks the sum of the file, so the checks
 for mistakes that would change the sum are turned off. `layout.suspicion` adds a hint about that flag to a message.
+
+Limits: a row has at most ROW_CELLS_MAX cells.
 """
 
 import csv
@@ -54,6 +56,7 @@ from bankd.base.text.units import counted
 
 SEPARATORS: Final = (",", ";", "\t", "|")
 TITLE_ROWS_MAX: Final = 50
+ROW_CELLS_MAX: Final = 16_384  # the columns of a sheet in Excel
 # Row numbers must not become ids. A file that was first sent without ids would be paid again, and the next file's row
 # numbers would conflict with them.
 UNNAMED_ADVICE: Final = (
@@ -62,7 +65,7 @@ UNNAMED_ADVICE: Final = (
 BY_NUMBER: Final = "if columns have no headings, name each by its number, as in --column 2=reference --column 3=amount"
 # Pandas writes row numbers in a first column without a name, and reads it under this name.
 _ROW_NUMBERS: Final = "unnamed:_0"
-_LINE: Final = re.compile(r"[^\r\n]*(?:\r\n|\r|\n)|[^\r\n]+")  # a line with its ending, or a last line without one
+_LINE: Final = re.compile(r"[^\r\n]*+(?:\r\n|\r|\n)|[^\r\n]+")  # a line with its ending, or a last line without one
 # Digits, any groups of three digits, and optional decimals, as in 1,250.00.
 _BARE_NUMBER: Final = re.compile(r"[0-9]+(?:[., ][0-9]{3})*(?:[.,][0-9]+)?")
 # A number with up to three symbols on each side, as in -$5.00.
@@ -80,6 +83,13 @@ _QUOTE_AFTER_SPACE: Final = re.compile(r'\s+"(?:[^"]|"")*')
 
 class JoinedRows(ValueError):
     """Two stray quotes may have made one cell of several rows."""
+
+
+class TooManyCells(ValueError):
+    """A row has more than ROW_CELLS_MAX cells."""
+
+    def __init__(self) -> None:
+        super().__init__(f"the row has more than {ROW_CELLS_MAX:,} cells (check its line ends, or delete columns)")
 
 
 @attrs.frozen
@@ -229,7 +239,7 @@ def split_message(whole: str, rest: str) -> str:
 def find_header(text: str, layout: Layout, naming: Naming) -> Header:
     """Find the header, which is the row with the most known column names.
 
-    Raises ValueError(line, message) if that row lacks a required column, or the file is empty.
+    Raises ValueError(line, message) if that row lacks a required column or has too many cells, or the file is empty.
     """
     if not text.strip():
         raise ValueError(1, "the file is empty")
@@ -238,8 +248,11 @@ def find_header(text: str, layout: Layout, naming: Naming) -> Header:
     best_line = 1
     best_keys: list[str] = []
     header: Header | None = None
+    too_wide: ValueError | None = None
     for separator in SEPARATORS:
         for line, cells in islice(csv_rows(text, separator), TITLE_ROWS_MAX):
+            if isinstance(cells, TooManyCells):  # This row may be the header.
+                too_wide = ValueError(line, str(cells))
             headings = [] if isinstance(cells, ValueError) else cells
             keys = [naming.key(cell) for cell in naming.headings(headings, layout)]
             if len(known_columns(keys, layout)) > len(known_columns(best_keys, layout)):
@@ -247,6 +260,8 @@ def find_header(text: str, layout: Layout, naming: Naming) -> Header:
                 header = None if naming.missing(keys, layout) else Header(line, separator, keys, headings)
     if header is not None:
         return header
+    if too_wide is not None:
+        raise too_wide
     missing = naming.missing(best_keys, layout)
     named = f" (found {', '.join(filter(None, best_keys))})" if best_keys else ""
     message = f"the column names must say {words(layout.required)}: {', '.join(missing)} missing{named}"
@@ -313,7 +328,9 @@ def known_columns(keys: Sequence[str], layout: Layout) -> set[str]:
 def csv_rows(
     text: str, separator: str, *, is_typed: bool = False, has_total: bool = False
 ) -> Iterator[tuple[int, list[str] | ValueError]]:
-    """Yield the line number and the cells of each non-empty row. On invalid CSV, yield a ValueError and stop.
+    """Yield the line number and the cells of each non-empty row.
+
+    On invalid CSV, or a row with too many cells, yield a ValueError and stop.
 
     If stray quotes seem to have joined several rows into one, yield `JoinedRows` in place of the cells, and go on.
     `is_typed` says that a person may have typed the file, so quotes that look like ditto marks count as stray, too.
@@ -323,17 +340,28 @@ def csv_rows(
     lines_of_row: list[str] = []
 
     def lines() -> Iterator[str]:
+        separators = 0  # those that were counted in the row that is being read
         # Not str.splitlines: it also cuts at characters that a name may hold.
         for number, match in enumerate(_LINE.finditer(text), 1):
             written = match[0]
+            continues_row = number > line
+            # `csv.reader` builds a whole row in memory, so count the cells first. A short first line can do no harm.
+            if not continues_row:
+                separators = 0
+            if continues_row or len(written) > ROW_CELLS_MAX:
+                separators += count_separators(written, separator, begins_in_quotes=continues_row)
+                if separators >= ROW_CELLS_MAX:
+                    raise TooManyCells
             if '"\t' in written or '" ' in written:
-                written = without_padding(written, separator, begins_in_quotes=number > line)
+                written = without_padding(written, separator, begins_in_quotes=continues_row)
             lines_of_row.append(written)
             yield written
 
     reader = csv.reader(lines(), delimiter=separator, strict=True)
     try:
         for cells in reader:
+            if len(cells) > ROW_CELLS_MAX:
+                raise TooManyCells
             may_be_joined = len(lines_of_row) > 1 and not has_total
             if may_be_joined and (
                 are_whole_rows(lines_of_row, separator, len(cells)) or (is_typed and has_ditto_marks(cells, separator))
@@ -346,6 +374,23 @@ def csv_rows(
             line = reader.line_num + 1
     except csv.Error as error:
         yield line, ValueError(f"this is not CSV: {error}")
+    except TooManyCells as error:
+        yield line, error
+
+
+def count_separators(line: str, separator: str, *, begins_in_quotes: bool) -> int:
+    """Count the separators outside of quotes in a line, up to ROW_CELLS_MAX."""
+    matches = re.finditer(f"{quoted_cell(separator)}|[{separator}]", f'"{line}' if begins_in_quotes else line)
+    separators = (match for match in matches if match[0] == separator)
+    return sum(1 for _ in islice(separators, ROW_CELLS_MAX))
+
+
+def quoted_cell(separator: str) -> str:
+    """Return a pattern that matches only at the start of a cell, and captures the cell if it has quotes.
+
+    That is an opening quote, text in which quotes are doubled, and the closing quote, unless that is on a later line.
+    """
+    return rf'(?<![^{separator}])("(?:[^"]|"")*+"?)'
 
 
 def are_whole_rows(lines: Sequence[str], separator: str, width: int) -> bool:
@@ -371,11 +416,8 @@ def without_padding(line: str, separator: str, *, begins_in_quotes: bool) -> str
     if begins_in_quotes:  # The line continues a quoted cell. Add the opening quote, and drop it from the result.
         return without_padding(f'"{line}', separator, begins_in_quotes=False)[1:]
     blanks = " \t".replace(separator, "")
-    # `quoted_cell` matches only at the start of a cell: an opening quote, text in which quotes are doubled, and the
-    # closing quote, unless that is on a later line. `padding` is the blanks before a separator or the end of the line.
-    quoted_cell = rf'(?<![^{separator}])("(?:[^"]|"")*+"?)'
-    padding = rf"[{blanks}]++(?=[{separator}\r\n]|\Z)"
-    return re.sub(f"{quoted_cell}(?:{padding})?", r"\1", line)
+    padding = rf"[{blanks}]++(?=[{separator}\r\n]|\Z)"  # the blanks before a separator or the end of the line
+    return re.sub(f"{quoted_cell(separator)}(?:{padding})?", r"\1", line)
 
 
 def is_blank(cells: Sequence[str]) -> bool:

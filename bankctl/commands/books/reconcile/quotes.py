@@ -14,6 +14,8 @@ Only `bankctl reconcile` repairs files, because it moves no money. The entry poi
 import re
 from typing import NamedTuple
 
+from bankctl.batch.source.csv_file import ROW_CELLS_MAX
+
 
 class Width(NamedTuple):
     """The number of cells that a row is expected to have."""
@@ -58,6 +60,8 @@ def _certain_cells(row: str, separator: str, width: Width | None) -> list[str] |
 
     A row without a `width` is a title or the header, which has no amounts. It is split as the first kind if both fit.
     """
+    if row.count(separator) >= ROW_CELLS_MAX:  # Its cells could fill the memory.
+        return None
     quoted = _split_quoted_texts(row, separator, width)
     unquoted = _split_unquoted_texts(row, separator, width)
     is_in_doubt = width is not None and quoted and unquoted and quoted != unquoted
