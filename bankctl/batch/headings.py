@@ -19,7 +19,7 @@ from unicodedata import normalize
 from bankctl.batch.amounts import name_of
 from bankctl.batch.layout import Fault, Layout
 from bankctl.batch.source.table import Source
-from bankd.base.text.currency_signs import SIGNS, is_known_sign, is_sign_of, split_signs
+from bankd.base.text.currency_signs import CURRENCY_NAMES, SIGNS, is_known_sign, is_sign_of, split_signs
 from bankd.base.text.tidy import tidy
 from bankd.types import Currency
 
@@ -33,7 +33,6 @@ _MINOR_UNITS: Final = re.compile(
     r"(?<!per )(?<!pour )(?<!and )(?<!und )(?<!& )"  # This excludes "5 per cent" and "dollars and cents".
     r"\b(?:amount|in|euro?|usd)*(?:cents?|centimes?|centavos?|pence)\b|\bminor(?: units?\b| amount| \)|$)"
 )
-_NAMES: Final = {"dollar": "$", "dollars": "$", "euro": "€", "euros": "€", "pounds": "£", "yen": "¥"}
 # Codes that also have another meaning.
 _ALSO_WORDS: Final = frozenset({"ARS", "CAD", "COP", "PHP", "RON", "RUB", "TRY"})
 # A word is in the position of a unit if it stands between one of _BEFORE_UNIT and one of _AFTER_UNIT. "" is the end of
@@ -147,5 +146,5 @@ def named_currencies(heading: str, codes: Collection[str]) -> Iterator[str]:
             is_named = is_known_sign(code)
         if is_named or (in_unit_position and word in codes):
             yield word if is_known_sign(word) else code
-        elif is_last and word.lower() in _NAMES:
-            yield _NAMES[word.lower()]
+        elif is_last and word.lower() in CURRENCY_NAMES:
+            yield CURRENCY_NAMES[word.lower()]

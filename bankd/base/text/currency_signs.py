@@ -19,6 +19,7 @@ SIGNS: Final[Mapping[str, str]] = {
     "£": "GBP EGP FKP GIP SHP LBP SDG SSP SYP", "Rs": "INR PKR LKR NPR MUR SCR",
     "Fr": "CHF XAF XOF XPF BIF CDF DJF GNF KMF RWF",
 }  # fmt: skip
+CURRENCY_NAMES: Final = {"dollar": "$", "dollars": "$", "euro": "€", "euros": "€", "pounds": "£", "yen": "¥"}
 ZERO_DASHES: Final = frozenset({"-", "\N{EN DASH}", "\N{EM DASH}"})  # The accounting format shows 0 as a dash.
 AMOUNT_CHARS_MAX: Final = 100  # longer texts are not searched for a currency sign
 
