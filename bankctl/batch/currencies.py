@@ -14,11 +14,10 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Protocol
 
 from bankctl.batch.amounts import Written, name_of
-from bankctl.batch.headings import find_heading_mismatch, how_to_confirm, is_confirmed
+from bankctl.batch.headings import find_heading_mismatch
 from bankctl.batch.layout import BatchInvalid, Fault, words
 from bankctl.batch.payment import PAYMENTS, Payment
 from bankctl.batch.source.table import Source
-from bankd.base.text.currency_signs import is_sign_of
 from bankd.base.text.shell import shell_word
 from bankd.types import DEFAULT_CURRENCY, Currency
 
@@ -59,24 +58,6 @@ def set_currencies(payments: Sequence[Payment], accounts: Accounts, ledger: Curr
     line_currencies = ((row.line, row.currency) for row in payments)
     if payments and (fault := find_heading_mismatch(source, PAYMENTS, "amount", line_currencies, currencies)):
         raise BatchInvalid([fault])
-
-
-def check_shown_signs(payments: Sequence[Payment], source: Source) -> None:
-    """Raise BatchInvalid if a workbook's number format shows the symbol of another currency than the accounts have.
-
-    Many sheets format all money with a currency sign. So if the currency has no code, any sign is accepted, unlike in
-    CSV.
-    """
-    if not source.shown_signs:
-        return
-    faults = []
-    for row in payments:
-        sign, code = source.shown_signs.get(row.line), row.currency.code
-        if sign and code and not is_sign_of(sign, code) and not is_confirmed(row.currency, source):
-            advice = f"correct the row or its format, or {how_to_confirm(row.currency)}"
-            faults.append(Fault(row.line, f"amount: the sheet shows {sign}, and the accounts have {code} ({advice})"))
-    if faults:
-        raise BatchInvalid(faults)
 
 
 def currency_of(

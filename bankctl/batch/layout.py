@@ -24,7 +24,8 @@ _DAY_HEADING: Final = re.compile(r"(?:\A|_)(?:date|day|valuta)(?:\Z|_)|datum")
 TOTAL: Final = re.compile(r"(?:grand |sub)?(?:totals?|sum|summe|gesamt|somme|suma|totaal|totale)\b:?", re.IGNORECASE)
 # This advice omits the sum on purpose. A total copied from our own output would confirm nothing.
 CONFIRM_TOTAL: Final = "if the file is right, add --expect-total with the sum from your own records"
-TOTAL_ADVICE: Final = "is the total of the other rows (delete this row)"
+IS_TOTAL: Final = "is the total of the other rows"
+TOTAL_ADVICE: Final = f"{IS_TOTAL} (delete this row)"
 
 
 @attrs.frozen

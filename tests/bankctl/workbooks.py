@@ -1,7 +1,7 @@
 """Workbooks for tests, with exactly the XML that a test wants to see read."""
 
 from io import BytesIO
-from xml.sax.saxutils import escape
+from xml.sax.saxutils import escape, quoteattr
 from zipfile import ZIP_DEFLATED, ZipFile
 
 USUAL = (
@@ -65,3 +65,23 @@ def zipped(parts, method=ZIP_DEFLATED):
 
 def workbook(rows, **options):
     return zipped(parts_of(rows, **options))
+
+
+def formatted(rows):
+    """A cell may be a pair of a value and its number format, and `struck` as a third item strikes it through."""
+    styles = [("General", False)]
+
+    def cell(value):
+        if not isinstance(value, tuple):
+            return value
+        styles.append((value[1], "struck" in value[2:]))
+        is_text = isinstance(value[0], str)
+        content = f't="inlineStr"><is><t>{escape(value[0])}</t></is>' if is_text else f"><v>{value[0]}</v>"
+        return f'<c s="{len(styles) - 1}" {content}</c>'
+
+    parts = parts_of([[*map(cell, row)] for row in rows])
+    codes = (f'<numFmt numFmtId="{n}" formatCode={quoteattr(code)}/>' for n, (code, _) in enumerate(styles, 200))
+    xfs = (f'<xf numFmtId="{n}" fontId="{is_struck:d}"/>' for n, (_, is_struck) in enumerate(styles, 200))
+    fonts = "<fonts><font/><font><strike/></font></fonts>"
+    content = f"<numFmts>{''.join(codes)}</numFmts>{fonts}<cellXfs>{''.join(xfs)}</cellXfs>"
+    return zipped({**parts, "xl/styles.xml": f"<styleSheet>{content}</styleSheet>"})

@@ -18,6 +18,7 @@ import attrs
 from bankctl.batch.cells import FileDates
 from bankctl.batch.layout import AS_NAMED, BatchInvalid, Cells, Fault, Layout, Naming
 from bankctl.batch.source.csv_file import column_names, csv_records, find_header
+from bankctl.batch.source.doubts import Doubt
 from bankctl.batch.source.json_file import json_records, json_values
 from bankctl.batch.source.numbers import UNITS_ADVICE, in_units, is_whole
 from bankd.base.text.textfile import MARKS, NotText, decode
@@ -50,12 +51,10 @@ class Source:
     code_page: str | None = None  # the encoding of a file that is not Unicode
     mark: str = ""  # the value of --decimal-mark, or "" to infer it
     units: str | None = None  # "major" or "minor". Otherwise CSV has major units, and JSON has minor units.
-    shown_signs: Mapping[int, str] = attrs.Factory(dict)  # the currency that a workbook shows in a line's amount
+    doubts: Sequence[Doubt] = ()  # the cells of a workbook that may show something other than `content` has
     # The cell errors, by line, of a workbook that is compared with the ledger instead of paid. They are deferred,
     # because the line may turn out to be a title or a balance, and not a payment.
     cell_faults: Mapping[int, str] = attrs.Factory(dict)
-    # The errors of workbook cells with a locale-specific format, which `content` has as plain numbers.
-    format_faults: Sequence[Fault] = ()  # `local_formats` decides whether they are reported.
     # Whether the user gave --units. Converting a workbook or a Parquet file sets `units` even without that flag.
     has_stated_units: bool = attrs.Factory(lambda own: own.units is not None, takes_self=True)
     date_order: str | None = None  # "day-first" or "month-first", from --date-order

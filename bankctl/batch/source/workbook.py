@@ -12,6 +12,9 @@ So a sheet has the same checks, ids and results as its rows in CSV. A cell count
 Hidden rows and merged cells are refused, so that nothing the sender cannot see is paid or silently skipped. A total row
 is refused, too. Only `bankctl reconcile`, which pays nothing, leaves out the total row of a table, with a warning.
 
+A cell that may show something other than its stored value is still converted, and noted as a `Doubt`. So is a sum in a
+row that may be a payment.
+
 A row's id may be computed from its cells. So a row that an older release has sent could be paid again under a new id,
 if this release reads it differently. To let the caller find such rows, the conversion keeps the old readings:
 
@@ -23,10 +26,9 @@ Limits: those of `xlsx_parts`, and `_csv_bytes_max`.
 
 import re
 import zlib
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import date, datetime
-from functools import lru_cache
 from io import BytesIO
 from itertools import islice
 from typing import Final
@@ -36,15 +38,16 @@ from zipfile import BadZipFile
 import attrs
 from openpyxl.styles.numbers import is_builtin
 
-from bankctl.batch.layout import BatchInvalid, Fault, Layout, Naming, words
+from bankctl.batch.layout import IS_TOTAL, TOTAL_ADVICE, BatchInvalid, Fault, Layout, Naming, words
 from bankctl.batch.source.csv_file import TITLE_ROWS_MAX, Header, find_header
+from bankctl.batch.source.doubts import Cause, Doubt
+from bankctl.batch.source.number_formats import display_of, shows_percentage
 from bankctl.batch.source.numbers import FLOAT_DIGITS_MAX, UNITS_ADVICE, exact_text, is_whole
 from bankctl.batch.source.table import FILE_BYTES_MAX, Source, Unreadable, too_large
 from bankctl.batch.source.versions import FileVersions, RowIn030
 from bankctl.batch.source.xlsx_parts import SAVE_AS_XLSX
 from bankctl.batch.source.xlsx_sheets import Area, Book, Cell, Row, Sheet, is_blank, unescape
 from bankctl.batch.source.xlsx_totals import Totals
-from bankd.base.text.currency_signs import is_known_sign
 from bankd.base.text.shell import shell_word
 from bankd.base.text.tidy import to_key
 
@@ -56,13 +59,6 @@ AS_TEXT: Final = "format the column as text, and type the value again"
 
 _LINE_BREAK: Final = re.compile(r"[\r\n]+")
 _ZEROS: Final = re.compile(r"0+")  # the number format that shows 101 as 000101
-# One part of a number format. The three groups capture what the cell shows besides its number. The alternatives are:
-# - a currency with its locale, such as [$€-407], which shows €
-# - text in quotes
-# - other brackets, such as [Red], which show nothing
-# - `_` or `*` and the next character, which only pad the cell
-# - any other character, except white space, a backslash, and the placeholders and punctuation of the number
-_FORMAT_PART: Final = re.compile(r'\[\$([^]-]*)[^]]*]|"([^"]*)"|\[[^]]*]|[_*].|([^\s\\0#?.,()+-])')
 _SURROGATE: Final = re.compile(r"[\ud800-\udfff]")  # An _xHHHH_ escape can produce a lone surrogate.
 # What a damaged file raises. `zipfile` has RuntimeError for a part with a password, or with a feature that it lacks.
 _DAMAGED: Final = (ValueError, LookupError, OverflowError, EOFError, RuntimeError, BadZipFile, zlib.error, ExpatError)
@@ -78,14 +74,8 @@ def to_csv(source: Source, layout: Layout, sheet_name: str | None, warn: Warn) -
       Unreadable: the workbook is damaged or too large, or its sheet or the units of its amounts are not known.
       BatchInvalid: a row or a cell cannot be used.
     """
-
-    def has_columns(sheet: Sheet) -> bool:
-        with suppress(BatchInvalid):
-            return _header_of(sheet, layout, source) is not None
-        return False
-
     try:
-        sheet = _choose_sheet(Book(source.content).sheets, sheet_name, has_columns, warn)
+        sheet = _choose_sheet(Book(source.content).sheets, sheet_name, layout, source, warn)
         converter = _Converter(sheet, source, layout, warn)
         content = converter.convert()
     except _DAMAGED as error:
@@ -99,14 +89,18 @@ def to_csv(source: Source, layout: Layout, sheet_name: str | None, warn: Warn) -
         content=content,
         form="csv",
         units=units,
-        shown_signs=converter.signs,
+        doubts=converter.doubts,
         cell_faults=converter.cell_faults,
-        format_faults=list(converter.format_faults.values()),
     )
     return FileVersions(as_csv, converter.rows_in_0_3_0)
 
 
-def _choose_sheet(sheets: Sequence[Sheet], name: str | None, has_columns: Callable[[Sheet], bool], warn: Warn) -> Sheet:
+def _choose_sheet(sheets: Sequence[Sheet], name: str | None, layout: Layout, source: Source, warn: Warn) -> Sheet:
+    def has_columns(sheet: Sheet) -> bool:
+        with suppress(BatchInvalid):
+            return _header_of(sheet, layout, source) is not None
+        return False
+
     def titles(sheets: Sequence[Sheet]) -> str:
         return words([repr(sheet.title) for sheet in sheets])
 
@@ -125,9 +119,34 @@ def _choose_sheet(sheets: Sequence[Sheet], name: str | None, has_columns: Callab
     if len(fitting) != 1:
         example = shell_word((fitting or filled)[0].title)
         raise Unreadable(f"has the sheets {titles(filled)}", f"name one, as in --sheet {example}")
+    _check_open_sheet(visible, fitting[0], layout, source.naming, warn)
     if others := [sheet for sheet in filled if sheet is not fitting[0]]:
         warn(f"only the sheet {fitting[0].title!r} is read, and not {titles(others)}")
     return fitting[0]
+
+
+def _check_open_sheet(visible: Sequence[Sheet], chosen: Sheet, layout: Layout, naming: Naming, warn: Warn) -> None:
+    """Raise Unreadable if the user may mean the open tab, and not the chosen sheet. For a statement, only warn.
+
+    If this month's tab has one heading changed, only last month's has all the columns, and would be paid again.
+    """
+    shown = next((sheet for sheet in visible if sheet.is_open), chosen)
+    if shown is chosen or (heading := _find_heading(shown, layout, naming)) is None:
+        return
+    why = f"is open at the sheet {shown.title!r}, which has {heading}, but only {chosen.title!r} has all the columns"
+    advice = "name the sheet that you mean with --sheet"
+    if not layout.is_external_statement:
+        raise Unreadable(why, advice)
+    warn(f"the workbook {why} ({advice})")
+
+
+def _find_heading(sheet: Sheet, layout: Layout, naming: Naming) -> str | None:
+    """Describe the first cell near the top of a sheet that names one of the columns."""
+    for row in islice(sheet.rows(), TITLE_ROWS_MAX):
+        for column, text in _headings(row, naming).items():
+            if isinstance(row.cells[column].value, str) and naming.key(text) in layout.columns:
+                return f"the heading {text!r} in cell {row.name_of(column)}"
+    return None
 
 
 def _csv_bytes_max(source: Source) -> int:
@@ -171,13 +190,12 @@ class _Converter:
         """Prepare the conversion of a sheet. Raises BatchInvalid if the sheet has no header."""
         self.has_whole_amounts = False  # some amount other than 0 is shown without decimals
         self.shows_decimals = False  # some amount is shown with decimals, which implies major units
-        self.signs: dict[int, str] = {}  # by row, the currency sign that the format of its amount shows
-        # The next three are by row, too. Their faults do not stop the conversion: the caller decides if they matter.
+        self.doubts: list[Doubt] = []  # in the order of the rows
+        # The next two are by row. Their faults do not stop the conversion: the caller decides if they matter.
         self.rows_in_0_3_0: dict[int, RowIn030] = {}  # the rows that 0.3.0 read differently, and may have sent
         self.cell_faults: dict[int, str] = {}  # the faults of an external statement
-        self.format_faults: dict[int, Fault] = {}  # the faults of cells that 0.4.0 accepted as plain numbers
         self._bytes_max = _csv_bytes_max(source)
-        self._bytes_outside_csv = 0  # the size of old readings and of refused cells, which `_bytes_max` limits, too
+        self._bytes_outside_csv = 0  # the size of old readings, doubts and refused cells; `_bytes_max` limits it, too
         self._sheet = sheet
         self._naming = source.naming
         self._mark = source.mark or "."  # the decimal mark
@@ -218,13 +236,17 @@ class _Converter:
         3. Any other row is converted, or becomes an empty line if it has faults. These go to `rows_in_0_3_0` if that
            release may have sent the row, and otherwise to `_faults`.
         """
+        if row.number == self._header_line:
+            self._note_struck_cell(row, Cause.STRUCK_HEADING)
         if row.number <= self._header_line:
             return _headings(row, self._naming)
         if self._layout.is_external_statement and (table := self._totals.table_of(row)) is not None:
             self._warn(f"line {row.number} is the total row of the table {table!r}, and is left out")
             return {}
-        total_row_fault = None if self._layout.is_external_statement else self._totals.fault_of(row)
+        total_row_fault = None if self._layout.is_external_statement else self._check_total(row)
+        self._note_struck_cell(row, Cause.STRUCK)
         texts, faults = ({}, [total_row_fault]) if total_row_fault else self._convert_cells(row)
+        self._note_number_formats(row)
         if faults and self._layout.is_external_statement and not row.is_hidden:  # The row may be a notice or a balance.
             self.cell_faults[row.number] = faults[0].sentence
             return {column: _one_line(cell.value) for column, cell in row.cells.items() if not is_blank(cell.value)}
@@ -232,6 +254,43 @@ class _Converter:
         if not is_kept_with_faults:
             self._faults += faults
         return {} if faults else texts
+
+    def _label(self, row: Row, column: int) -> str:
+        """Return how a message begins that is about a cell in a used column, as in "amount: cell C4"."""
+        return f"{self._used_columns[column]}: cell {row.name_of(column)}"
+
+    def _filled_columns(self, row: Row) -> list[int]:
+        """Return the used columns in which a row has a value."""
+        return [
+            column for column, cell in row.cells.items() if column in self._used_columns and not is_blank(cell.value)
+        ]
+
+    def _check_total(self, row: Row) -> Fault | None:
+        """Return a fault for a row that adds up other rows, or only note a doubt if it may be a payment.
+
+        The first row of a payroll may fund the paying account with the sum of the wages. --expect-total confirms that.
+        """
+        if (table := self._totals.table_of(row)) is not None:
+            advice = "delete this row, or switch off Total Row in the table's design"
+            return Fault(row.number, f"this is the total row of the table {table!r} ({advice})")
+        if (column := self._totals.column_with_sum(row)) is None:
+            return None
+        filled = [self._used_columns[one] for one in self._filled_columns(row)]
+        if self._naming.missing(filled, self._layout) or not self._layout.takes_total:
+            return Fault(row.number, f"{self._label(row, column)} {TOTAL_ADVICE}")
+        self.doubts.append(Doubt(row.number, Cause.SUM, f"{self._label(row, column)} {IS_TOTAL}"))
+        return None
+
+    def _note_struck_cell(self, row: Row, cause: Cause) -> None:
+        if struck := [column for column in self._filled_columns(row) if row.cells[column].is_struck]:
+            self.doubts.append(Doubt(row.number, cause, f"{self._label(row, struck[0])} is struck through"))
+
+    def _note_number_formats(self, row: Row) -> None:
+        for column in self._filled_columns(row):
+            if self._used_columns[column] in self._layout.amounts:
+                for doubt in _doubts_of_amount(row.cells[column], row.number, self._label(row, column)):
+                    self._count_toward_limit(len(doubt.sentence))
+                    self.doubts.append(doubt)
 
     def _keep_row_of_0_3_0(self, row: Row, faults: Sequence[Fault], *, is_total: bool) -> bool:
         """Add a row to `rows_in_0_3_0` if bankctl 0.3.0 read it differently, and accepted it. Return whether it did.
@@ -271,17 +330,18 @@ class _Converter:
                 unnamed.append(column)
             elif name := self._used_columns.get(column):
                 try:
-                    texts[column] = self._cell_text(name, cell, row.number)
+                    texts[column] = self._cell_text(name, cell)
                 except ValueError as error:
                     self._count_toward_limit(len(str(cell.value)))
-                    fault = Fault(row.number, f"{name}: cell {row.name_of(column)} {error}")
+                    label = self._label(row, column)
                     # If 0.4.0 accepted the cell, the row may be paid already. So keep the text that it sent, and let
                     # the caller decide whether to report the fault.
-                    if old_text := self._text_in_0_4_0(name, cell, row.number):
+                    if old_text := self._text_in_0_4_0(name, cell):
                         texts[column] = old_text
-                        self.format_faults.setdefault(row.number, fault)
+                        sentence = f"{label} has a local format, but counts as a plain number, as in bankctl 0.4.0"
+                        self.doubts.append(Doubt(row.number, Cause.LOCAL_FORMAT, sentence, fault=f"{label} {error}"))
                     else:
-                        faults.append(fault)
+                        faults.append(Fault(row.number, f"{label} {error}"))
             else:
                 # This run does not use the column. But an older release may have used it, and computed the row's id
                 # from the cell. So write the value as that release read it.
@@ -291,14 +351,14 @@ class _Converter:
             faults.append(Fault(row.number, message))
         return texts, faults
 
-    def _text_in_0_4_0(self, name: str, cell: Cell, line: int) -> str | None:
+    def _text_in_0_4_0(self, name: str, cell: Cell) -> str | None:
         """Return the plain number that bankctl 0.4.0 may have sent for a cell with a local format."""
         if cell.plain is not None and not self._layout.is_external_statement:
             with suppress(ValueError):
-                return self._cell_text(name, cell.plain, line)
+                return self._cell_text(name, cell.plain)
         return None
 
-    def _cell_text(self, name: str, cell: Cell, line: int) -> str:
+    def _cell_text(self, name: str, cell: Cell) -> str:
         """Return a cell as CSV has it. Raises ValueError."""
         value = cell.value
         if cell.is_uncalculated:
@@ -312,8 +372,8 @@ class _Converter:
             if not value.isascii() and _SURROGATE.search(value):
                 raise ValueError("has a damaged character (type the value again)")
         if name in self._layout.amounts:
-            if not isinstance(value, str) and (sign := _sign_of(cell.number_format)):
-                self.signs[line] = sign
+            if not isinstance(value, str) and shows_percentage(cell.number_format):
+                raise ValueError("shows a percentage, which is not an amount")
             return self._amount(value, cell.number_format)
         if name in ("value_date", "spend_until") and isinstance(value, date):
             return value.isoformat(" ") if isinstance(value, datetime) else value.isoformat()
@@ -324,6 +384,8 @@ class _Converter:
         if isinstance(value, str):
             text, format_has_decimals = value, False
         elif isinstance(value, int | float) and not isinstance(value, bool):
+            # This also finds the literal point of 0\.00. A file that was paid in that format must keep its units, and
+            # so its ids. A new one is refused for its doubt.
             format_has_decimals = ".0" in number_format
             try:
                 text = exact_text(float(value)).replace(".", self._mark)  # A spreadsheet has only floats.
@@ -350,16 +412,18 @@ class _Converter:
                     self._faults.append(fault)
 
 
-@lru_cache
-def _sign_of(number_format: str) -> str:
-    """Return the currency that the format of an amount shows, or "". Raises ValueError: it shows a percentage."""
-    format_of_positives = number_format.partition(";")[0]
-    literal_texts = ["".join(groups) for groups in _FORMAT_PART.findall(format_of_positives)]
-    shown = "".join(literal_texts).strip()
-    if "%" in shown:
-        raise ValueError("shows a percentage, which is not an amount")
+def _doubts_of_amount(cell: Cell, line: int, label: str) -> Iterator[Doubt]:
+    """Yield the doubts that the number format of an amount raises. `label` names the cell."""
+    if not isinstance(cell.value, int | float | str):
+        return
+    code = cell.style.number_format.code
+    display = display_of(code, cell.value)
+    if display.changes_digits or display.literal_decimals or display.words:
+        sentence = f"{label} holds {cell.value!s:.60}, but its format {_one_line(code):.100} may show something else"
+        yield Doubt(line, Cause.FORMAT, sentence, display)
     # In a built-in format, $ stands for the currency of the computer that shows the sheet.
-    return shown if is_known_sign(shown) and not is_builtin(number_format) else ""
+    if display.signs and not is_builtin(code):
+        yield Doubt(line, Cause.CURRENCY, f"{label} shows {words(display.signs)}", display)
 
 
 def _digits(value: object, number_format: str) -> str:

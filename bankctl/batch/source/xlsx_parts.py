@@ -29,6 +29,7 @@ NAMES_MAX: Final = 10_000  # different names of elements, attributes and namespa
 NAMESPACE_CHARS_MAX: Final = 1000  # The parser repeats it in every name.
 EMPTY_ROWS_BYTES: Final = 1024 * 1024  # So much XML without a value means thousands of empty rows.
 
+TRUE: Final = ("1", "true")  # the values of an attribute that is set
 SAVE_AS_XLSX: Final = "save it as .xlsx or as CSV"
 EMPTY_ROWS: Final = "it has many empty rows with formatting: delete the rows below the data, or save it as CSV"
 # Other spreadsheets that are ZIP archives, by a part that only they have.

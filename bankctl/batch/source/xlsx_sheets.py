@@ -11,7 +11,8 @@ or rows in memory, leave the escapes in texts, and find no sheets in the strict 
 A `Cell` also keeps the value that older releases read from it. Payment ids are computed from the values, so the old
 value is needed to recognize a file that such a release has already paid.
 
-Limits: besides one row, the memory holds the shared texts, and one entry for each style, table and merged range.
+Limits: besides one row, the memory holds the shared texts, and one entry for each style, column, table and merged
+range.
 """
 
 import re
@@ -21,39 +22,19 @@ from functools import cached_property
 from typing import Final
 
 import attrs
-from openpyxl.styles.numbers import BUILTIN_FORMATS, is_date_format, is_timedelta_format
 from openpyxl.utils.cell import column_index_from_string, get_column_letter, range_boundaries
 from openpyxl.utils.datetime import MAC_EPOCH, WINDOWS_EPOCH, from_excel, from_ISO8601
 
-from bankctl.batch.source.xlsx_parts import Attributes, Parts, local_name
+from bankctl.batch.source.xlsx_parts import TRUE, Attributes, Parts, local_name
+from bankctl.batch.source.xlsx_styles import DEFAULT_STYLE, NumberFormat, Style, read_styles, strikes
 
 ROWS_MAX: Final = 1_048_576  # of a sheet in Excel
 COLUMNS_MAX: Final = 16_384
-FORMAT_CHARS_MAX: Final = 1024  # of a number format; Excel allows 255
-STYLES: Final = "xl/styles.xml"
 
-# The built-in formats that ECMA-376 Part 1, 18.8.30 lists for Chinese, Japanese, Korean and Thai, and openpyxl lacks.
-# Their codes differ by language. Only the kind of value matters here, so each has a Western code of the same kind.
-LOCAL_FORMATS: Final = {
-    **dict.fromkeys((*range(27, 37), *range(50, 59), *range(71, 79), 80, 81), "yyyy-mm-dd h:mm"),
-    **dict(enumerate(("0", "0.00", "#,##0", "#,##0.00"), start=59)),
-    **dict(enumerate(("0%", "0.00%", "# ?/?", "# ??/??"), start=67)),
-    79: "[h]:mm:ss",
-}
-
-_TRUE: Final = ("1", "true")
 _ESCAPE: Final = re.compile(r"_x([0-9A-Fa-f]{4})_")  # a UTF-16 unit in hex, such as _x000D_
 # The content type of the main part, which ends in ".sheet.main+xml". Templates and files with macros have variants.
 _WORKBOOK_TYPE: Final = re.compile(r".*\.(?:sheet|template)(?:\.macroEnabled)?\.main\+xml")
 _TEXT_PARENTS: Final = ("si", "is", "r")  # a shared text, an inline text, and a run of either; not a phonetic hint
-
-
-@attrs.frozen
-class NumberFormat:
-    code: str = "General"
-    is_date: bool = False
-    is_duration: bool = False
-    is_local: bool = False  # one of LOCAL_FORMATS
 
 
 @attrs.define
@@ -67,6 +48,13 @@ class Cell:
     is_uncalculated: bool = False  # the cell has a formula, but no stored result
     escaped: str | None = None  # the text with its _xHHHH_ escapes left in, as bankctl 0.3.0 read it, if that differs
     plain: "Cell | None" = None  # the cell without its local format, as bankctl 0.3.0 and 0.4.0 read it
+    # The style that the cell is shown in, which may be that of its row or column. It never changes `value`.
+    style: Style = DEFAULT_STYLE
+    has_struck_run: bool = False
+
+    @property
+    def is_struck(self) -> bool:
+        return self.style.is_struck or self.has_struck_run
 
 
 @attrs.frozen
@@ -116,6 +104,24 @@ def is_blank(value: object) -> bool:
     return value is None or value == ""
 
 
+@attrs.define
+class _Runs:
+    """Collects the runs of one text."""
+
+    texts: list[str] = attrs.Factory(list)
+    has_struck: bool = False
+    _is_next_struck: bool = False  # The font of a run comes before its text.
+
+    def add(self, parent: str, name: str, attributes: Attributes, text: str) -> None:
+        """Take an element `t` or `strike`."""
+        if (parent, name) == ("rPr", "strike"):
+            self._is_next_struck = strikes(attributes)
+        elif name == "t" and parent in _TEXT_PARENTS:
+            self.texts.append(text)
+            self.has_struck |= self._is_next_struck and bool(unescape(text).strip())
+            self._is_next_struck = False
+
+
 def _both_readings(runs: Sequence[str], *, is_shared: bool) -> tuple[str, str | None]:
     """Return the text of these runs, and how bankctl 0.3.0 read it if that differs. Spaces alone count as no text."""
     decoded, escaped = "".join(map(unescape, runs)), "".join(runs)
@@ -136,7 +142,8 @@ class Book:
         self.awaits_calculation = False  # the workbook asks to be recalculated when it is opened
         self.texts: list[str] = []  # the shared texts, which cells refer to by index
         self.escaped_texts: dict[int, str] = {}  # those that bankctl 0.3.0 read differently
-        self.formats = self._read_formats() if STYLES in self.parts else []
+        self.struck_texts: set[int] = set()  # those with a run that is struck through
+        self._styles = read_styles(self.parts)
 
         workbook, texts = self._find_parts()
         self._read_workbook(workbook)
@@ -144,11 +151,13 @@ class Book:
             self._read_texts(texts)
 
     def format_of(self, style: int) -> NumberFormat:
-        if style < len(self.formats):
-            return self.formats[style]
-        if style != 0:  # Style 0 is valid even in a workbook without styles.
+        """Return the format that decides what a number means, so a style that is missing is an error."""
+        if style != 0 and style >= len(self._styles):  # Style 0 is valid even in a workbook without styles.
             raise ValueError(f"a number has the style {style}, which the workbook lacks")
-        return _GENERAL
+        return self.style_of(style).number_format
+
+    def style_of(self, style: int) -> Style:
+        return self._styles[style] if style < len(self._styles) else DEFAULT_STYLE
 
     def _find_parts(self) -> tuple[str, str | None]:
         """Return the names of the main part, and of the one with the shared texts."""
@@ -163,11 +172,15 @@ class Book:
     def _read_workbook(self, part: str) -> None:
         worksheets = self.parts.relationships(part, "worksheet")
         sheets: dict[str, Sheet] = {}  # by part, so that none is read many times
+        tabs = 0  # how many were read so far, with the charts
+        open_tab: int | None = None  # the position of the tab that the workbook's first window shows
         for parent, name, attributes, _ in self.parts.elements(part):
-            if (parent, name) == ("workbook", "workbookPr") and attributes.get("date1904") in _TRUE:
+            if (parent, name) == ("workbook", "workbookPr") and attributes.get("date1904") in TRUE:
                 self.epoch = MAC_EPOCH
             elif (parent, name) == ("workbook", "calcPr"):
-                self.awaits_calculation = attributes.get("fullCalcOnLoad") in _TRUE
+                self.awaits_calculation = attributes.get("fullCalcOnLoad") in TRUE
+            elif (parent, name) == ("bookViews", "workbookView") and open_tab is None:
+                open_tab = int(attributes.get("activeTab", 0))
             elif (parent, name) == ("sheets", "sheet"):
                 reference = next((value for key, value in attributes.items() if local_name(key) == "id"), "")
                 target = worksheets.get(reference, "")
@@ -175,40 +188,24 @@ class Book:
                     raise ValueError(f"two sheets have the part {target}")
                 if target in self.parts:  # Otherwise it is a chart.
                     is_visible = attributes.get("state", "visible") == "visible"
-                    sheets[target] = Sheet(self, target, unescape(attributes["name"]), is_visible)
+                    title = unescape(attributes["name"])
+                    sheets[target] = Sheet(self, target, title, is_visible, is_open=tabs == (open_tab or 0))
+                tabs += 1
         self.sheets = list(sheets.values())
 
     def _read_texts(self, part: str) -> None:
-        runs: list[str] = []
-        for parent, name, _, text in self.parts.elements(part):
-            if name == "t" and parent in _TEXT_PARENTS:
-                runs.append(text)
+        runs = _Runs()
+        for parent, name, attributes, text in self.parts.elements(part):
+            if name in ("t", "strike"):
+                runs.add(parent, name, attributes, text)
             elif name == "si":
-                decoded, escaped = _both_readings(runs, is_shared=True)
+                decoded, escaped = _both_readings(runs.texts, is_shared=True)
                 if escaped is not None:
                     self.escaped_texts[len(self.texts)] = escaped
+                if runs.has_struck:
+                    self.struck_texts.add(len(self.texts))
                 self.texts.append(decoded)
-                runs.clear()
-
-    def _read_formats(self) -> list[NumberFormat]:
-        """Return the number format of each style of cells."""
-        codes: dict[int, str] = dict(BUILTIN_FORMATS)
-        format_ids: list[int] = []
-        for parent, name, attributes, _ in self.parts.elements(STYLES):
-            if (parent, name) == ("numFmts", "numFmt"):
-                codes[int(attributes["numFmtId"])] = attributes["formatCode"]
-            elif (parent, name) == ("cellXfs", "xf"):
-                format_ids.append(int(attributes.get("numFmtId", 0)))
-        formats = {one: _number_format(one, codes) for one in set(format_ids)}
-        return [formats[one] for one in format_ids]
-
-
-def _number_format(format_id: int, codes: Mapping[int, str]) -> NumberFormat:
-    is_local = format_id in LOCAL_FORMATS and format_id not in codes
-    code = LOCAL_FORMATS[format_id] if is_local else codes.get(format_id, "General")
-    if len(code) > FORMAT_CHARS_MAX:
-        raise ValueError(f"a number format has more than {FORMAT_CHARS_MAX} characters")
-    return NumberFormat(code, is_date_format(code), is_timedelta_format(code), is_local)
+                runs = _Runs()
 
 
 _GENERAL: Final = NumberFormat()
@@ -220,13 +217,14 @@ class _Content:
 
     stored: str = ""
     formula: str | None = None
-    runs: list[str] = attrs.Factory(list)
+    runs: _Runs = attrs.Factory(_Runs)
 
 
 class Sheet:
-    def __init__(self, book: Book, part: str, title: str, is_visible: bool) -> None:
+    def __init__(self, book: Book, part: str, title: str, is_visible: bool, *, is_open: bool) -> None:
         self.title = title
         self.is_visible = is_visible
+        self.is_open = is_open  # a spreadsheet shows this tab when it opens the workbook
         self.merged: list[str] = []  # the ranges of merged cells, once `rows` has ended
         self._book = book
         self._part = part
@@ -257,25 +255,33 @@ class Sheet:
         number, column = 0, 0
         cells: dict[int, Cell] = {}
         content = _Content()
+        unstyled: list[int] = []  # the columns of the cells in `cells` that name no style
+        column_styles = [0]  # by column from 1 on, as far as the sheet lists them
         self.merged = []
         for parent, name, attributes, text in self._book.parts.elements(self._part):
             if parent == "c" and name == "v":
                 content.stored = text
             elif parent == "c" and name == "f":
                 content.formula = text
-            elif name == "t" and parent in _TEXT_PARENTS:
-                content.runs.append(text)
+            elif name in ("t", "strike"):
+                content.runs.add(parent, name, attributes, text)
             elif parent == "row" and name == "c":
                 column = _column_of(attributes, column)
                 if cell := self._cell(attributes, content):
                     cells[column] = cell
+                    if "s" not in attributes:
+                        unstyled.append(column)
                 content = _Content()
             elif parent == "sheetData" and name == "row":
                 number = _row_number_of(attributes, number)
                 if not all(is_blank(cell.value) for cell in cells.values()):
-                    is_hidden = attributes.get("hidden") in _TRUE or float(attributes.get("ht", 1)) == 0
+                    is_hidden = attributes.get("hidden") in TRUE or float(attributes.get("ht", 1)) == 0
+                    for one in unstyled:
+                        cells[one].style = self._book.style_of(_inherited_style(attributes, column_styles, one))
                     yield Row(number, cells, is_hidden)
-                cells, column = {}, 0
+                cells, unstyled, column = {}, [], 0
+            elif parent == "cols" and name == "col":
+                _add_columns(column_styles, attributes)
             elif name == "mergeCell":
                 self.merged.append(attributes["ref"])
 
@@ -283,8 +289,10 @@ class Sheet:
         """Return the cell, or None if it is blank."""
         kind = attributes.get("t", "n")
         is_number = kind == "n" and content.stored != ""
-        number_format = self._book.format_of(int(attributes.get("s") or 0)) if is_number else _GENERAL
+        style = int(attributes.get("s") or 0)
+        number_format = self._book.format_of(style) if is_number else _GENERAL
         cell = self._cell_in_format(kind, content, number_format)
+        cell.style = self._book.style_of(style)
         if number_format.is_local:
             cell.plain = self._cell_in_format(kind, content, _GENERAL)
         return None if is_blank(cell.value) and is_blank(cell.escaped) else cell
@@ -293,11 +301,13 @@ class Sheet:
         book = self._book
         cell = Cell(None, number_format.code, content.formula or "", is_error=kind == "e")
         if kind in ("inlineStr", "str"):
-            runs = content.runs if kind == "inlineStr" else [content.stored]
+            runs = content.runs.texts if kind == "inlineStr" else [content.stored]
             cell.value, cell.escaped = _both_readings(runs, is_shared=False)
+            cell.has_struck_run = content.runs.has_struck
         elif content.stored and kind == "s":
             index = int(content.stored)
             cell.value, cell.escaped = book.texts[index], book.escaped_texts.get(index)
+            cell.has_struck_run = index in book.struck_texts
         elif content.stored:
             cell.value = _value_of(kind, content.stored)
         if number_format.is_date:
@@ -310,6 +320,20 @@ class Sheet:
         if content.formula is not None and (cell.value is None or (cell.value == 0 and book.awaits_calculation)):
             cell.value, cell.is_uncalculated = f"={content.formula}", True
         return cell
+
+
+def _add_columns(styles: list[int], attributes: Attributes) -> None:
+    """Extend the styles of the columns by those of an element `col`. A sheet lists its columns from left to right."""
+    first, last = (min(int(attributes.get(end, 0)), COLUMNS_MAX) for end in ("min", "max"))
+    styles += [0] * (first - len(styles))
+    styles += [int(attributes.get("style") or 0)] * (last + 1 - len(styles))
+
+
+def _inherited_style(row: Attributes, column_styles: Sequence[int], column: int) -> int:
+    """Return the style of a cell that names none. LibreOffice shows it in that of its row, or else of its column."""
+    if row.get("customFormat") in TRUE:
+        return int(row.get("s") or 0)
+    return column_styles[column] if column < len(column_styles) else 0
 
 
 def _value_of(kind: str, stored: str) -> object:

@@ -1,4 +1,4 @@
-"""Find the rows of a sheet that add up other rows, and so must not be paid. This module does no I/O.
+"""Find the rows of a sheet that add up other rows, and so are rarely payments. This module does no I/O.
 
 An Excel table (a range made with "Format as Table") declares its total row in its metadata. Any other total is
 recognized by a formula that sums its own column. A total that is a plain number is found later, as in CSV.
@@ -10,7 +10,6 @@ from typing import Final
 
 from openpyxl.utils import get_column_letter
 
-from bankctl.batch.layout import TOTAL_ADVICE, Fault
 from bankctl.batch.source.xlsx_sheets import Row, Sheet
 
 _SUM: Final = re.compile(r"(?:SUM\(|SUBTOTAL\([0-9]+, *)(.+)\)", re.IGNORECASE | re.DOTALL)
@@ -42,14 +41,11 @@ class Totals:
         """Return the name of the table whose total row this is."""
         return self._total_rows.get(row.number)
 
-    def fault_of(self, row: Row) -> Fault | None:
-        """Return a fault if a table marks this row as its total, or if a cell adds up its own column."""
-        if (table := self.table_of(row)) is not None:
-            advice = "delete this row, or switch off Total Row in the table's design"
-            return Fault(row.number, f"this is the total row of the table {table!r} ({advice})")
+    def column_with_sum(self, row: Row) -> int | None:
+        """Return the first used column in which this row has a formula that adds up that column."""
         for column, cell in row.cells.items():
             if cell.formula and column in self._used_columns and self._sums_column(cell.formula, column):
-                return Fault(row.number, f"{self._used_columns[column]}: cell {row.name_of(column)} {TOTAL_ADVICE}")
+                return column
         return None
 
     def _sums_column(self, formula: str, column: int) -> bool:

@@ -17,8 +17,8 @@ import attrs
 from bankctl.batch.account_file import NewAccount, read_accounts
 from bankctl.batch.account_lists import ACCOUNTS, SETTINGS
 from bankctl.batch.account_sender import DrySender, Opening, Outcome, send, transaction_of
+from bankctl.batch.doubtful_rows import check_accounts
 from bankctl.batch.layout import BatchInvalid
-from bankctl.batch.local_formats import check_account_formats
 from bankctl.batch.older_versions import choose_accounts_reading
 from bankctl.batch.source.loading import FileFlags, read_versions, refuse_file
 from bankctl.batch.tally import CHUNK_ROWS, NOT_SENT, Tally, error_words
@@ -65,9 +65,7 @@ def import_accounts(context: CommandContext, *, file: str, dry_run: bool, **flag
         if readings.rows_in_0_3_0:
             source = choose_accounts_reading(readings, read, ledger, context.printer.warn)
         accounts = read(source)
-        # A workbook cell with a locale-specific format is an error, or only a warning if its account exists already.
-        if source.format_faults:
-            check_account_formats(source.format_faults, accounts, ledger, context.printer.warn)
+        check_accounts(accounts, source, ledger, context.printer.warn)
     except BatchInvalid as error:
         raise refuse_file(context, file, error) from None
     for sentence in source.ignored_options(ACCOUNTS):

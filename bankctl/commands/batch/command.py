@@ -25,13 +25,12 @@ import attrs
 
 from bankctl.batch.computed_ids import HASHED, NAMES_BYTES_MAX, needs_ids
 from bankctl.batch.copying import date_by_times, days_warning, force_again, force_warning
-from bankctl.batch.currencies import check_shown_signs
+from bankctl.batch.doubtful_rows import check_payments
 from bankctl.batch.guard.batch_id import UNPAID_ALONE, record
 from bankctl.batch.guard.checks import BatchOptions, check, unexpected_totals
 from bankctl.batch.layout import BatchInvalid
 from bankctl.batch.ledger import EitherPrefix
-from bankctl.batch.local_formats import check_payment_formats
-from bankctl.batch.older_versions import choose_payments_reading, payments_in_0_2_0, readable_rows
+from bankctl.batch.older_versions import Warn, choose_payments_reading, payments_in_0_2_0, readable_rows
 from bankctl.batch.other_order import refuse_other_order
 from bankctl.batch.payment import PAYMENTS, Payment, labels_fault
 from bankctl.batch.payment_file import read_batch
@@ -110,7 +109,7 @@ def batch(
 
     def plan_with(ledger: Lookups) -> Plan:
         """Build the plan. This uses `payments` and `source`, so it is called only after `read_payments` below."""
-        plan = checked_plan(payments, source, run, ledger, context.id_prefix)
+        plan = checked_plan(payments, source, run, ledger, context.id_prefix, context.printer.warn)
         check_expired(payments, ledger, may_force=force_expired)
         return plan
 
@@ -159,10 +158,7 @@ def read_payments(
     readings = choose_ignored(context, readings, labels, run, lookups)
     source = choose_reading(context, readings, run, lookups)
     source = attrs.evolve(source, labels=pack_labels(labels))  # Added only now: older releases sent no labels.
-    payments = read_with_notes(context.printer, source)
-    if faults := source.format_faults:
-        check_payment_formats(faults, payments, run, lookups(), context.id_prefix, context.printer.warn)
-    return source, payments
+    return source, read_with_notes(context.printer, source)
 
 
 def admit_and_send(
@@ -202,7 +198,9 @@ def read_with_notes(printer: Printer, source: Source) -> list[Payment]:
     return payments
 
 
-def checked_plan(payments: Sequence[Payment], source: Source, run: str | None, ledger: Lookups, id_prefix: str) -> Plan:
+def checked_plan(
+    payments: Sequence[Payment], source: Source, run: str | None, ledger: Lookups, id_prefix: str, warn: Warn
+) -> Plan:
     """Return the plan, unless the file was sent in another reading, or may be misread. Raises BatchInvalid.
 
     An earlier run may have sent the file without --ignore, or with another --date-order. The rows then had other
@@ -212,9 +210,9 @@ def checked_plan(payments: Sequence[Payment], source: Source, run: str | None, l
         # Ids are still computed from the values as early builds of bankctl 0.2.0 read them.
         refuse_ignored_columns(payments_in_0_2_0(payments), readings_with_ignored, run, EitherPrefix(ledger, id_prefix))
     plan = make_plan(payments, source, run, ledger, id_prefix)
-    check_shown_signs(payments, source)
     if source.date_order:
         refuse_other_order(plan, source, run, ledger, id_prefix)
+    check_payments(plan, source, run, ledger, warn)
     if any(unexpected_totals(plan, source.expected_totals)):
         refuse_suspicious(attrs.evolve(source, expected_totals=()), run, ledger, id_prefix)
     return plan
@@ -228,7 +226,7 @@ def refuse_suspicious(unconfirmed: Source, run: str | None, ledger: Lookups, id_
     sum, might copy that sum into the flag, and would then send a misread file.
     """
     try:
-        checked_plan(read_batch(unconfirmed), unconfirmed, run, ledger, id_prefix)
+        checked_plan(read_batch(unconfirmed), unconfirmed, run, ledger, id_prefix, warn=lambda _: None)
     except BatchInvalid as error:
         error.warning = "; ".join(filter(None, ["the rows do not add up to --expect-total", error.warning]))
         raise

@@ -7,7 +7,6 @@ from datetime import date
 
 import pytest
 
-from bankctl.batch.sent_before import SENT_BEFORE
 from bankd.client import SyncBankClient
 from bankd.errors import Exit
 from tests.bankctl.workbooks import parts_of, zipped
@@ -66,7 +65,7 @@ def test_file_is_refused_if_new_and_not_paid_again_if_sent_before(ask, bank, row
     assert ask("batch -", stdin=workbook(rows, MONTH_AND_DAY)).exit is Exit.USAGE
     assert ask("batch -", stdin=workbook(rows, GENERAL)).exit is Exit.OK
     ran = ask("batch -", stdin=workbook(rows, MONTH_AND_DAY))
-    assert (ran.exit, "plain number in line 3" in ran.err) == (Exit.OK, True)
+    assert (ran.exit, "3 has a local format, but counts as a plain number" in ran.err) == (Exit.OK, True)
     assert bank.get_balance("acct2").balance == 200
 
 
@@ -81,7 +80,9 @@ def test_date_is_not_paid_to_finish_a_file_that_was_begun(ask, bank, monkeypatch
         patch.setattr("bankctl.batch.plan.Plan.chunks", lambda plan: iter([[next(plan.steps())]]))
         ask("batch -", stdin=workbook(AS_AMOUNT, GENERAL))
     ran = ask("batch -", stdin=workbook(AS_AMOUNT, MONTH_AND_DAY))
-    assert (ran.exit, SENT_BEFORE in ran.err, bank.get_balance("acct2").balance) == (Exit.USAGE, True, 100)
+    assert (ran.exit, bank.get_balance("acct2").balance) == (Exit.USAGE, 100)
+    assert "line 2 is paid already, and an edit or other --units can pay it again" in ran.err
+    assert "(send the unpaid rows alone)" in ran.err
 
 
 def test_date_opens_no_account_and_an_opened_one_stays(ask, bank):

@@ -125,7 +125,6 @@ def test_whole_numbers_need_units_unless_the_sheet_shows_decimals(ask):
         ("[Blue]£0.00", "£"),
         ("#,##0.00\\ [$€-407]", None),
         ("[$-409]0.00_$", None),
-        ('0.00 "net"', None),
         ('"$"#,##0.00_);("$"#,##0.00)', None),
     ],
 )
@@ -136,7 +135,7 @@ def test_currency_in_the_format_of_an_amount_must_fit_the_accounts(ask, server, 
         bank.add_currency("EUR", exponent=2, default=True)
     ran = ask("batch -", stdin=book)
     assert ran.exit is (Exit.USAGE if other else Exit.OK)
-    assert not other or f"-:2: amount: the sheet shows {other}, and the accounts have EUR" in ran.err
+    assert not other or f"-:2: amount: cell C2 shows {other}, and the accounts have EUR" in ran.err
 
 
 def test_other_sheets_are_named(ask):

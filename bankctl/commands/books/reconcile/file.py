@@ -9,7 +9,7 @@ then gives every amount its sign (signs.py). Finally it removes the total rows, 
 """
 
 import re
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from itertools import islice, zip_longest
 from typing import Final
 
@@ -20,6 +20,7 @@ from bankctl.batch.cell_reading import Reading
 from bankctl.batch.headings import other_currency, other_units
 from bankctl.batch.layout import TOTAL, BatchInvalid, Fault, Layout, words
 from bankctl.batch.payment_file import to_text
+from bankctl.batch.source.doubts import Cause, Doubt, remaining
 from bankctl.batch.source.numbers import in_units
 from bankctl.batch.source.table import Source, Table
 from bankctl.commands.books.reconcile.column_signs import BALANCE_ROWS, Advise, Evidence
@@ -51,6 +52,13 @@ from bankd.types import Currency
 COLUMNS: Final = ("reference", *MONEY, "direction", "fee_direction", "currency")
 NO_AMOUNTS: Final = "the column names must say amount, or debit and credit; map a heading with --column HEADING=amount"
 SAMPLE_ROWS: Final = 1000  # how many rows are searched for a direction column, which says "debit" or "credit"
+# What happens to a cell of a workbook that may show something other than its stored value, and what to do.
+DOUBT_ADVICE: Final[Mapping[Cause, str]] = {
+    Cause.STRUCK: "it is compared anyway; delete a row that is cancelled",
+    Cause.STRUCK_HEADING: "its column is read anyway; check that it still counts",
+    Cause.FORMAT: "the stored number is compared; save the sheet as CSV, which keeps a shown sign",
+    Cause.CURRENCY: "the number is compared as it is; correct the row or its format",
+}
 
 _MINOR_UNITS: Final = re.compile(r"-?[0-9]{1,19}")
 
@@ -131,6 +139,7 @@ class FileReader:
         entries = self._without_totals(entries, is_checked=not skipped and not total_may_be_unsigned)
         self.warnings += [*self._left_out.warnings(), *dict.fromkeys(rows.warnings)]
         self.warnings += self._column_warnings(rows, source)
+        self.warnings += self._doubt_warnings(entries, source)
         if fee_lines := [entry.line for entry in entries if entry.is_only_fee]:
             self.warnings.append(f"there is no amount in {line_list(fee_lines)}, so only the fee is compared")
         payments = [FileRow(entry.line, entry.reference, entry.amount) for entry in entries if not entry.is_only_fee]
@@ -156,6 +165,17 @@ class FileReader:
                 yield f"the heading {heading!r} says {sign}, and the account has {name_of(self.currency)}"
             if misfit := other_units(heading, source, self.currency):
                 yield f"the heading {heading!r} {misfit}"
+
+    def _doubt_warnings(self, entries: Sequence[Entry], source: Source) -> Iterator[str]:
+        """Yield one warning for each reason why compared cells of a workbook may show something other than is read."""
+        currencies = {entry.line: self.currency for entry in entries} if source.doubts else {}
+        by_cause: dict[Cause, list[Doubt]] = {}
+        for doubt in remaining(source.doubts, currencies, source.units):
+            by_cause.setdefault(doubt.cause, []).append(doubt)
+        for cause, (first, *others) in by_cause.items():
+            lines = [doubt.line for doubt in others if doubt.line != first.line]
+            also = f"; the same goes for {line_list(lines)}" if lines else ""
+            yield f"{first.sentence}{also} ({DOUBT_ADVICE[cause]})"
 
     def _entries(
         self, rows: CsvRows | JsonRows, source: Source, notices: Notices, amounts: Amounts

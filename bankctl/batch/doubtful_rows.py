@@ -1,0 +1,139 @@
+"""Refuse the rows of a workbook that may show something other than would be sent. The only I/O is to ask the ledger.
+
+`source.doubts` lists the causes. A row that the ledger has on record is never refused, because sending it again moves
+nothing, and because its file must be able to continue. Such a row only gets a warning.
+
+An edit or another --units gives a file new computed ids. So if a part of the file is paid, the errors advise neither.
+An account is opened only once, whatever the id of its request, so a list of accounts can always be edited.
+"""
+
+from collections.abc import Collection, Mapping, Sequence
+from itertools import groupby
+from typing import Final
+
+from bankctl.batch.account_file import NewAccount
+from bankctl.batch.guard.batch_id import UNPAID_ALONE
+from bankctl.batch.headings import how_to_confirm, is_confirmed
+from bankctl.batch.layout import CONFIRM_TOTAL, BatchInvalid, Fault, words
+from bankctl.batch.ledger import Records
+from bankctl.batch.older_versions import Warn
+from bankctl.batch.plan import Plan
+from bankctl.batch.source.doubts import Cause, Doubt, remaining
+from bankctl.batch.source.table import Source
+from bankctl.ledger.lookups import Lookups
+from bankd.base.text.units import counted
+from bankd.types import Currency
+
+RANGES_SHOWN: Final = 20  # of the lines that are paid
+# How to correct a row of a file of which nothing is paid.
+EDITS: Final[Mapping[Cause, str]] = {
+    # People also strike out what is done. Without its line, such a row would be paid a second time.
+    Cause.STRUCK: "delete the row if it is cancelled or was paid, or retype the cell; "
+    "remove the formatting only if the row is still owed",
+    Cause.STRUCK_HEADING: "retype the heading if its column still counts, or delete the column",
+    Cause.FORMAT: "give it a format such as 0.00, and check what it shows",
+    Cause.CURRENCY: "correct the row or its format",
+    Cause.SUM: "delete this row",
+}
+ACCOUNT_EDITS: Final[Mapping[Cause, str]] = {
+    **EDITS,
+    Cause.STRUCK: "delete the row if the account is not wanted, or retype the cell",
+}
+
+
+def check_payments(plan: Plan, source: Source, run: str | None, ledger: Records, warn: Warn) -> None:
+    """Raise BatchInvalid if a row that is not on record has a doubt that no --expect-total answers.
+
+    The caller must verify the totals. `run` is the name given with --run or --batch-id. Raises BankError, too.
+    """
+    currencies = {row.line: row.currency for row in plan.payments} if source.doubts else {}
+    doubts = remaining(source.doubts, currencies, source.units, "the accounts have")
+    unanswered = [doubt for doubt in doubts if not _is_answered(doubt, currencies, source)]
+    if not unanswered:
+        return
+    ids = {row.line: step.row_id(row) for step in plan.steps() for row in step.payments}
+    recorded = ledger.transfers(set(ids.values()))
+    new_lines = {line for line, row_id in ids.items() if row_id not in recorded}
+    paid_lines = sorted(line for line, row_id in ids.items() if row_id in recorded and recorded[row_id].ok)
+
+    faults = []
+    for doubt in _of_new_rows(unanswered, new_lines, warn):
+        flag = _how_to_answer(doubt, currencies)
+        if paid_lines:
+            if_struck = "leave this row out unless it is still owed" if doubt.cause is Cause.STRUCK else ""
+            faults.append(_fault(doubt, UNPAID_ALONE if run else "send the unpaid rows alone", if_struck, flag))
+        else:
+            faults.append(_fault_with_edit(doubt, EDITS, source, flag))
+    if faults:
+        error = BatchInvalid(faults)
+        error.warning = _caution(paid_lines) if paid_lines else ""
+        raise error
+
+
+def check_accounts(rows: Sequence[NewAccount], source: Source, ledger: Lookups, warn: Warn) -> None:
+    """Raise BatchInvalid if a row has a doubt, and its account does not exist. Raises BankError, too."""
+    if not source.doubts:
+        return
+    default = ledger.currencies()[0]  # A row that names no currency does not know the code of the default one.
+    currencies = {row.line: row.settings.currency if row.settings.code else default for row in rows}
+    doubts = list(remaining(source.doubts, currencies, source.units))
+    if not doubts:
+        return
+    existing = {account.account for account in ledger.existing({row.account for row in rows}, None)}
+    new_lines = {row.line for row in rows if row.account not in existing}
+    if refused := _of_new_rows(doubts, new_lines, warn):
+        raise BatchInvalid([_fault_with_edit(doubt, ACCOUNT_EDITS, source) for doubt in refused])
+
+
+def _of_new_rows(doubts: Sequence[Doubt], new_lines: Collection[int], warn: Warn) -> list[Doubt]:
+    """Return the first doubt of each row that is not on record. If there is none, warn of the recorded rows."""
+    first_by_line: dict[int, Doubt] = {}
+    for doubt in doubts:
+        if doubt.line in new_lines or (new_lines and doubt.cause is Cause.STRUCK_HEADING):
+            first_by_line.setdefault(doubt.line, doubt)
+    if not first_by_line:
+        others = len({doubt.line for doubt in doubts}) - 1
+        also = f" (and {counted(others, 'more line')})" if others else ""
+        harmless = "this concerns only rows that are on record, and they move nothing now"
+        warn(f"{doubts[0].sentence}{also}; {harmless} (check what was recorded)")
+    return list(first_by_line.values())
+
+
+def _is_answered(doubt: Doubt, currencies: Mapping[int, Currency], source: Source) -> bool:
+    """Return whether --expect-total confirms the row. No total says whether a struck row is still owed."""
+    if doubt.cause is Cause.CURRENCY:
+        return is_confirmed(currencies[doubt.line], source)
+    return doubt.cause in (Cause.FORMAT, Cause.SUM) and bool(source.expected_totals)
+
+
+def _how_to_answer(doubt: Doubt, currencies: Mapping[int, Currency]) -> str:
+    """Return the advice to add the --expect-total that `_is_answered` accepts, or "" if there is none."""
+    if doubt.cause is Cause.CURRENCY:
+        return f"if the file is right, {how_to_confirm(currencies[doubt.line])}"
+    return CONFIRM_TOTAL if doubt.cause in (Cause.FORMAT, Cause.SUM) else ""
+
+
+def _fault_with_edit(doubt: Doubt, edits: Mapping[Cause, str], source: Source, flag: str = "") -> Fault:
+    """Return the fault of a row whose file may still be changed. `flag` is the advice for a file that is right."""
+    if doubt.fault:
+        return Fault(doubt.line, doubt.fault)
+    may_be_cents = doubt.cause is Cause.FORMAT and doubt.display.literal_decimals and source.units != "minor"
+    units = "if all amounts of the file are cents, add --units minor" if may_be_cents else ""
+    return _fault(doubt, edits[doubt.cause], units, flag)
+
+
+def _fault(doubt: Doubt, *advice: str) -> Fault:
+    return Fault(doubt.line, f"{doubt.sentence} ({'; '.join(filter(None, advice))})")
+
+
+def _caution(paid_lines: Sequence[int]) -> str:
+    """Say which lines are paid, so that the user can send the others alone. The lines are in ascending order."""
+    ranges = []
+    # Consecutive lines have the same difference to their position in the list.
+    for _, pairs in groupby(enumerate(paid_lines), key=lambda pair: pair[1] - pair[0]):
+        first, *others = (line for _, line in pairs)
+        ranges.append(f"{first} to {others[-1]}" if others else str(first))
+    listed = words([*ranges[:RANGES_SHOWN], "others"] if len(ranges) > RANGES_SHOWN else ranges)
+    if len(paid_lines) == 1:
+        return f"line {listed} is paid already, and an edit or other --units can pay it again"
+    return f"lines {listed} are paid already, and an edit or other --units can pay them again"

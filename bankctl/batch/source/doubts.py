@@ -1,0 +1,54 @@
+"""The cells of a workbook that may show something other than the value that is read. This module does no I/O.
+
+Such a cell is still converted by its stored value, so its file keeps the ids that it always had. Whether the *doubt*
+matters depends on the account's currency, on the flags, and on whether the row is paid already. So the conversion only
+notes it. `doubtful_rows` then decides for `batch` and `account import`, and `reconcile` warns.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from enum import Enum, auto
+
+import attrs
+
+from bankctl.batch.source.number_formats import PLAIN, Display
+from bankd.base.text.currency_signs import is_sign_of
+from bankd.types import Currency
+
+
+class Cause(Enum):
+    STRUCK = auto()  # The cell, or a piece of it, is struck through.
+    STRUCK_HEADING = auto()  # The heading of a column is struck through, which concerns all rows.
+    FORMAT = auto()  # The number format of an amount may not be plain.
+    CURRENCY = auto()  # The number format of an amount shows a currency, which may not be that of the account.
+    SUM = auto()  # The cell adds up its own column.
+    LOCAL_FORMAT = auto()  # The cell has an East Asian or Thai format, and is read as a plain number, as 0.4.0 did.
+
+
+@attrs.frozen
+class Doubt:
+    line: int
+    cause: Cause
+    sentence: str  # It names the cell and the cause, and has no advice.
+    display: Display = PLAIN  # for FORMAT and CURRENCY
+    fault: str = ""  # for LOCAL_FORMAT: the whole error for a file of which nothing is paid
+
+
+def remaining(
+    doubts: Iterable[Doubt], currencies: Mapping[int, Currency], units: str | None, holder: str = "the account has"
+) -> Iterator[Doubt]:
+    """Yield the doubts that remain once the currencies are known.
+
+    `currencies` has the currency of each line that is used. The doubts of other lines, such as a closing balance, are
+    dropped. The sentence about a wrong currency gets the right one, after the words `holder`.
+    """
+    for doubt in doubts:
+        currency = currencies.get(doubt.line)
+        if currency is None:
+            if doubt.cause is Cause.STRUCK_HEADING and currencies:
+                yield doubt
+        elif doubt.cause is Cause.CURRENCY:
+            # Many sheets format all money with a sign. So a currency without a code accepts any sign, unlike in CSV.
+            if currency.code and not all(is_sign_of(sign, currency.code) for sign in doubt.display.signs):
+                yield attrs.evolve(doubt, sentence=f"{doubt.sentence}, and {holder} {currency.code}")
+        elif doubt.cause is not Cause.FORMAT or not doubt.display.is_plain_for(currency, units):
+            yield doubt

@@ -1,0 +1,85 @@
+"""Read what the styles of a workbook say about a cell: its number format, and whether it is struck through.
+
+In the part with the styles, `cellXfs` lists the styles that cells refer to by index, and `cellStyleXfs` the named ones
+that they are based on. Each style is an `xf`, which refers to a number format and a font. Conditional formats have
+styles of their own (`dxf`), which are not read. This module does no I/O.
+"""
+
+from collections.abc import Mapping
+from typing import Final
+
+import attrs
+from openpyxl.styles.numbers import BUILTIN_FORMATS, is_date_format, is_timedelta_format
+
+from bankctl.batch.source.xlsx_parts import TRUE, Attributes, Parts
+
+FORMAT_CHARS_MAX: Final = 1024  # of a number format; Excel allows 255
+STYLES: Final = "xl/styles.xml"
+
+# The built-in formats that ECMA-376 Part 1, 18.8.30 lists for Chinese, Japanese, Korean and Thai, and openpyxl lacks.
+# Their codes differ by language. Only the kind of value matters here, so each has a Western code of the same kind.
+LOCAL_FORMATS: Final = {
+    **dict.fromkeys((*range(27, 37), *range(50, 59), *range(71, 79), 80, 81), "yyyy-mm-dd h:mm"),
+    **dict(enumerate(("0", "0.00", "#,##0", "#,##0.00"), start=59)),
+    **dict(enumerate(("0%", "0.00%", "# ?/?", "# ??/??"), start=67)),
+    79: "[h]:mm:ss",
+}
+# openpyxl's code for the accounting format 44 lacks its semicolons. Format 43 is the same without a currency.
+_BUILT_IN: Final[Mapping[int, str]] = {**BUILTIN_FORMATS, 44: BUILTIN_FORMATS[43]}
+
+
+@attrs.frozen
+class NumberFormat:
+    code: str = "General"
+    is_date: bool = False
+    is_duration: bool = False
+    is_local: bool = False  # one of LOCAL_FORMATS
+
+
+@attrs.frozen
+class Style:
+    number_format: NumberFormat = NumberFormat()
+    is_struck: bool = False
+
+
+DEFAULT_STYLE: Final = Style()
+
+
+def strikes(attributes: Attributes) -> bool:
+    """Return whether an element `strike` switches the line on. <strike val="0"/> switches it off."""
+    return attributes.get("val", "1") in TRUE
+
+
+def read_styles(parts: Parts) -> list[Style]:
+    """Return the styles of cells. Raises as `Parts` does, and also LookupError."""
+    codes = dict(_BUILT_IN)
+    struck_fonts: list[bool] = []
+    is_struck = False  # whether the font that is being read has a line through it
+    fonts_of_named_styles: list[int] = []
+    references: list[tuple[int, int]] = []  # the number format and the font of each style of cells
+    for parent, name, attributes, _ in parts.elements(STYLES) if STYLES in parts else ():
+        if (parent, name) == ("numFmts", "numFmt"):
+            codes[int(attributes["numFmtId"])] = attributes["formatCode"]
+        elif (parent, name) == ("font", "strike"):
+            is_struck = strikes(attributes)
+        elif name == "font":
+            if parent == "fonts":
+                struck_fonts.append(is_struck)
+            is_struck = False
+        elif (parent, name) == ("cellStyleXfs", "xf"):
+            fonts_of_named_styles.append(int(attributes.get("fontId", 0)))
+        elif (parent, name) == ("cellXfs", "xf"):
+            named_style = int(attributes.get("xfId", 0))
+            inherited_font = fonts_of_named_styles[named_style] if 0 <= named_style < len(fonts_of_named_styles) else 0
+            references.append((int(attributes.get("numFmtId", 0)), int(attributes.get("fontId", inherited_font))))
+    formats = {one: _number_format(one, codes) for one in {format_id for format_id, _ in references}}
+    struck = {font for font, has_line in enumerate(struck_fonts) if has_line}
+    return [Style(formats[format_id], font in struck) for format_id, font in references]
+
+
+def _number_format(format_id: int, codes: Mapping[int, str]) -> NumberFormat:
+    is_local = format_id in LOCAL_FORMATS and format_id not in codes
+    code = LOCAL_FORMATS[format_id] if is_local else codes.get(format_id, "General")
+    if len(code) > FORMAT_CHARS_MAX:
+        raise ValueError(f"a number format has more than {FORMAT_CHARS_MAX} characters")
+    return NumberFormat(code, is_date_format(code), is_timedelta_format(code), is_local)

@@ -1,0 +1,394 @@
+"""A workbook is read as it shows, or bankctl says so: number formats, struck cells, sums and the open tab.
+
+Releases up to 0.11.0 paid the stored values. So they sent what is still sent for a CSV file with those values.
+"""
+
+from io import BytesIO
+from zipfile import ZipFile
+
+import openpyxl
+import pytest
+
+from bankctl.batch.source.xlsx_sheets import Book
+from bankd.client import SyncBankClient
+from bankd.errors import Exit
+from tests.bankctl.workbooks import SHEET, formatted, parts_of, workbook, zipped
+
+HEADER = ["from", "to", "amount"]
+CENTS, DEBIT, DOLLARS = r"0\.00", '0.00 "Dr"', "[$$-409]0.00"
+CONFIRM = "if the file is right, add --expect-total with the sum from your own records"
+RECONCILE = "reconcile - --account ann --month 2026-11 --signs same"
+STRUCK = (1900, "0.00", "struck")
+SUM = "<c><f>SUM(C2:C2)</f><v>1900</v></c>"
+
+
+@pytest.fixture
+def bank(server):
+    with SyncBankClient(server.address) as bank:
+        bank.add_currency("EUR", exponent=2, default=True)
+        server.bank.open_account("firm", 1_000_000_00)
+        server.bank.open_account("ann", 0)
+        server.bank.open_account("ben", 0)
+        yield bank
+
+
+def paid(bank):
+    return [bank.get_balance(name).balance for name in ("ann", "ben")]
+
+
+def payroll(to_ann, to_ben):
+    return formatted([HEADER, ["firm", "ann", to_ann], ["firm", "ben", to_ben]])
+
+
+def pay_as_before(ask, monkeypatch, rows_sent, flags=""):
+    """Pay 20.00 to ann and 1900.00 to ben, as an older release did from any workbook with these values."""
+    with monkeypatch.context() as patch:
+        patch.setattr("bankctl.batch.plan.Plan.chunks", lambda plan: iter([[*plan.steps()][:rows_sent]]))
+        ask(f"batch - --format csv {flags}", stdin=b"from,to,amount\nfirm,ann,20.00\nfirm,ben,1900.00\n")
+
+
+# Number formats
+
+
+@pytest.mark.parametrize("code", [CENTS, '0"."00', "#,##0,", DEBIT, '0.00 "net"'])
+def test_amount_in_a_format_that_is_not_plain_needs_a_matching_total(ask, bank, code):
+    book = payroll((20, "0.00"), (1900, code))
+    for flags in ("", "--dry-run", "--units major", "--expect-total 39.00"):
+        ran = ask(f"batch - {flags}", stdin=book)
+        assert (ran.exit, paid(bank)) == (Exit.USAGE, [0, 0])
+        assert f"-:3: amount: cell C3 holds 1900, but its format {code} may show something else (" in ran.err
+        assert CONFIRM in ran.err
+        assert "1920" not in ran.err  # A total that is copied from the error would confirm nothing.
+    assert (ask("batch - --expect-total 1920.00", stdin=book).exit, paid(bank)) == (Exit.OK, [20_00, 1900_00])
+
+
+@pytest.mark.parametrize("code", [CENTS, '0"."00'])
+def test_cents_are_paid_as_they_show_with_minor_units(ask, bank, code):
+    book = payroll((1250, code), (190000, code))
+    assert "--units minor" in ask("batch -", stdin=book).err
+    ran = ask("batch - --units minor", stdin=book)
+    assert (ran.exit, "warning" in ran.err, paid(bank)) == (Exit.OK, False, [12_50, 1900_00])
+
+
+def test_minor_units_are_advised_only_for_cents(ask, bank):
+    assert "--units" not in ask("batch -", stdin=payroll(2.5, (1900, DEBIT))).err
+
+
+def test_no_total_accepts_a_percentage(ask, bank):
+    ran = ask("batch - --expect-total 3.00", stdin=payroll(2.5, (0.5, "0%")))
+    assert ("cell C3 shows a percentage" in ran.err, paid(bank)) == (True, [0, 0])
+
+
+def test_format_of_a_text_counts_only_if_it_has_a_section_for_texts(ask, bank):
+    ran = ask("batch -", stdin=payroll(("20.00", CENTS), ("19.00", '@" Dr"')))
+    assert (ran.exit, "cell C2" in ran.err, "cell C3 holds 19.00" in ran.err) == (Exit.USAGE, False, True)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("format_id", [0, 1, 2, 3, 4, 5, 6, 7, 8, 11, 12, 13, *range(37, 45), 48, 49])
+def test_built_in_format_raises_no_alarm(ask, bank, format_id):
+    as_text = '<c s="1" t="inlineStr"><is><t>3.50</t></is></c>'
+    parts = parts_of([HEADER, ["firm", "ann", '<c s="1"><v>2.5</v></c>'], ["firm", "ben", as_text]])
+    parts["xl/styles.xml"] = f'<styleSheet><cellXfs><xf/><xf numFmtId="{format_id}"/></cellXfs></styleSheet>'
+    assert (ask("batch - -q", stdin=zipped(parts)).err, paid(bank)) == ("", [2_50, 3_50])
+
+
+# Struck cells
+
+
+def test_struck_row_is_refused_whatever_the_total(ask, bank):
+    rows = [HEADER, ["firm", "ann", 20.5], [("firm", "General", "struck"), ("ben", "General", "struck"), STRUCK]]
+    for flags in ("", "--expect-total 1920.50"):
+        ran = ask(f"batch - {flags}", stdin=formatted(rows))
+        assert (ran.exit, paid(bank)) == (Exit.USAGE, [0, 0])
+        assert ran.err.splitlines()[:-1] == [
+            "-:3: from: cell A3 is struck through (delete the row if it is cancelled or was paid, or retype the cell; "
+            "remove the formatting only if the row is still owed)"
+        ]
+
+
+STYLES = """<styleSheet>
+<fonts><font/><font><strike/></font><font><strike val="0"/></font><font><strike val="false"/></font><font/></fonts>
+<cellStyleXfs><xf fontId="0"/><xf fontId="1"/></cellStyleXfs>
+<cellXfs><xf fontId="0"/><xf fontId="1"/><xf fontId="2"/><xf fontId="3"/><xf fontId="4"/>
+<xf xfId="1"/><xf fontId="0" xfId="1"/><xf numFmtId="200"/></cellXfs>
+<dxfs><dxf><font><strike/></font></dxf></dxfs>
+<numFmts><numFmt numFmtId="200" formatCode="0\\.00"/></numFmts>
+</styleSheet>"""
+
+
+def styled(cell, *, row="", columns="", shared=""):
+    """Return a payment of 2.50 to ben, in which `cell` is the XML of the payee. Other cells have the style 0."""
+    texts = [f'<c s="0" t="inlineStr"><is><t>{text}</t></is></c>' for text in (*HEADER, "firm")]
+    parts = parts_of([texts[:3], [texts[3], cell, '<c s="0"><v>2.5</v></c>']])
+    parts[SHEET] = parts[SHEET].replace("</row><row>", f"</row><row {row}>")
+    parts[SHEET] = parts[SHEET].replace("<sheetData>", f"<cols>{columns}</cols><sheetData>")
+    return zipped({**parts, "xl/styles.xml": STYLES, "xl/sharedStrings.xml": f"<sst>{shared}</sst>"})
+
+
+def ben(attributes="", runs="<t>ben</t>"):
+    return f'<c t="inlineStr" {attributes}><is>{runs}</is></c>'
+
+
+def run(text, properties):
+    return f"<r><rPr>{properties}</rPr><t>{text}</t></r>"
+
+
+PARTLY = run("b", "<b/>") + run("e", "<strike/>") + run("n", "<b/>")
+STRUCK_OR_NOT = {
+    "own style": (styled(ben('s="1"')), True),
+    "strike 0": (styled(ben('s="2"')), False),
+    "strike false": (styled(ben('s="3"')), False),
+    "font after a struck one": (styled(ben('s="4"')), False),
+    "named style": (styled(ben('s="5"')), True),
+    "own font in a named style": (styled(ben('s="6"')), False),
+    "row style": (styled(ben(), row='s="1" customFormat="1"'), True),
+    "row style that is not in use": (styled(ben(), row='s="1"'), False),
+    "own style in a struck row": (styled(ben('s="0"'), row='s="1" customFormat="1"'), False),
+    "column style": (styled(ben(), columns='<col min="2" max="16384" style="1"/>'), True),
+    "own style in a struck column": (styled(ben('s="0"'), columns='<col min="2" max="2" style="1"/>'), False),
+    "other columns": (styled(ben(), columns='<col min="1" max="1" style="1"/><col min="3" max="9" style="1"/>'), False),
+    "row before column": (
+        styled(ben(), row='s="0" customFormat="1"', columns='<col min="2" max="2" style="1"/>'),
+        False,
+    ),
+    "inline run": (styled(ben(runs=PARTLY)), True),
+    "run with strike 0": (styled(ben(runs=run("ben", '<strike val="0"/>'))), False),
+    "struck space": (styled(ben(runs=run(" ", "<strike/>") + "<r><t>ben</t></r>")), False),
+    "shared run": (styled('<c t="s"><v>0</v></c>', shared=f"<si>{PARTLY}</si>"), True),
+    "text after a struck one": (styled('<c t="s"><v>1</v></c>', shared=f"<si>{PARTLY}</si><si><t>ben</t></si>"), False),
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("book", "is_struck"), STRUCK_OR_NOT.values(), ids=STRUCK_OR_NOT)
+def test_each_way_to_strike_a_cell_through(ask, bank, book, is_struck):
+    ran = ask("batch -", stdin=book)
+    assert ("to: cell B2 is struck through" in ran.err, paid(bank)) == (is_struck, [0, 0 if is_struck else 2_50])
+
+
+def test_amount_without_a_style_has_the_number_format_of_its_column(ask, bank):
+    parts = parts_of([HEADER, ["firm", "ann", 1250]])
+    parts[SHEET] = parts[SHEET].replace("<sheetData>", '<cols><col min="3" max="3" style="7"/></cols><sheetData>')
+    ran = ask("batch - --units major", stdin=zipped({**parts, "xl/styles.xml": STYLES}))
+    assert (f"cell C2 holds 1250, but its format {CENTS}" in ran.err, paid(bank)) == (True, [0, 0])
+
+
+def test_title_ignored_columns_empty_cells_and_skipped_rows_may_be_struck(ask, bank):
+    old, empty = ("old", "General", "struck"), ("", "General", "struck")
+    header = [*HEADER, "reference", ("memo", "General", "struck"), ("note", "General", "struck")]
+    rows = [[old], header, ["firm", "ann", 2.5, empty, old, old], ["firm", "ben", (0, "0.00", "struck")]]
+    ran = ask("batch - --ignore memo,note --skip-zero-rows", stdin=formatted(rows))
+    assert (ran.exit, "struck" in ran.err, paid(bank)) == (Exit.OK, False, [2_50, 0])
+
+
+def test_struck_heading_is_refused_until_all_rows_are_paid(ask, bank, monkeypatch):
+    book = formatted([["from", "to", ("amount", "@", "struck")], ["firm", "ann", "20.00"], ["firm", "ben", "1900.00"]])
+    assert "-:1: amount: cell C1 is struck through (retype the heading" in ask("batch -", stdin=book).err
+    pay_as_before(ask, monkeypatch, 1)
+    assert (ask("batch -", stdin=book).exit, paid(bank)) == (Exit.USAGE, [20_00, 0])
+    pay_as_before(ask, monkeypatch, 2)
+    assert (ask("batch -", stdin=book).exit, paid(bank)) == (Exit.OK, [20_00, 1900_00])
+
+
+# Files that were paid before
+
+
+@pytest.mark.parametrize("flags", ["", "--batch-id pay", "--id-prefix p/"])
+@pytest.mark.parametrize("amount", [(20, CENTS), (20, DOLLARS), (20, "0.00", "struck")])
+def test_paid_row_is_not_refused_and_the_rest_of_its_file_is_paid_once(ask, bank, monkeypatch, amount, flags):
+    pay_as_before(ask, monkeypatch, 1, flags)
+    for _ in range(2):
+        ran = ask(f"batch - {flags}", stdin=payroll(amount, 1900))
+        assert (ran.exit, paid(bank)) == (Exit.OK, [20_00, 1900_00])
+        assert "warning: amount: cell C2 " in ran.err
+        assert "only rows that are on record, and they move nothing now" in ran.err
+
+
+@pytest.mark.parametrize(
+    ("amount", "confirm", "total"),
+    [
+        ((1900, CENTS), f"; {CONFIRM}", "1920.00"),
+        (SUM, f"; {CONFIRM}", "1920.00"),
+        (
+            (1900, DOLLARS),
+            "; if the file is right, add --expect-total 'SUM EUR', with the sum from your own records",
+            "€1920",
+        ),
+        (STRUCK, "; leave this row out unless it is still owed", None),
+    ],
+)
+def test_partly_paid_file_gets_no_advice_that_would_change_its_ids(ask, bank, monkeypatch, amount, confirm, total):
+    pay_as_before(ask, monkeypatch, 1)
+    book = payroll((20, "0.00"), amount)
+    fault, error = ask("batch -", stdin=book).err.splitlines()
+    assert fault.endswith(f" (send the unpaid rows alone{confirm})")
+    assert error.endswith("(nothing was sent; line 2 is paid already, and an edit or other --units can pay it again)")
+    assert paid(bank) == [20_00, 0]
+    if total:
+        assert ask(f"batch - --expect-total {total}", stdin=book).exit is Exit.OK
+    else:
+        assert ask("batch -", stdin=formatted([HEADER, ["firm", "ben", (1900, "0.00")]])).exit is Exit.OK
+    assert paid(bank) == [20_00, 1900_00]
+
+
+def test_unpaid_rows_of_a_batch_need_a_new_batch_id(ask, bank, monkeypatch):
+    pay_as_before(ask, monkeypatch, 1, "--batch-id pay")
+    ran = ask("batch - --batch-id pay", stdin=payroll(20, STRUCK))
+    assert "(send the unpaid rows alone under a new --batch-id; " in ran.err
+
+
+def test_error_lists_the_paid_lines_and_not_the_refused_ones(ask, bank):
+    sent = b"from,to,amount,tx_id\nfirm,ann,1.50,a\nfirm,ann,1.50,b\nfirm,eve,1.50,c\nfirm,ann,1.50,d\n"
+    ask("batch - --format csv", stdin=sent)
+    rows = [line.split(",") for line in sent.decode().splitlines()]
+    ran = ask("batch -", stdin=formatted([*rows, ["firm", "ben", STRUCK, "e"]]))
+    assert "lines 2 to 3 and 5 are paid already" in ran.err
+
+
+def test_paid_leg_of_a_transaction_may_be_struck(ask, bank):
+    def legs(amount):
+        return formatted([[*HEADER, "transaction"], ["firm", "ann", 20.5, "t"], ["firm", "ben", amount, "t"]])
+
+    assert [ask("batch -", stdin=legs(amount)).exit for amount in (STRUCK, 1900, STRUCK)] == [Exit.USAGE, 0, 0]
+    assert paid(bank) == [20_50, 1900_00]
+
+
+# Sums
+
+
+def test_matching_total_accepts_a_row_with_a_sum(ask, bank):
+    funding = "<c><f>SUM(C3:C4)</f><v>39.5</v></c>"
+    book = workbook([HEADER, ["firm", "acct2", funding], ["acct2", "ann", 20.5], ["acct2", "ben", 19]])
+    for flags in ("", "--expect-total 39.50"):
+        ran = ask(f"batch - {flags}", stdin=book)
+        assert f"-:2: amount: cell C2 is the total of the other rows (delete this row; {CONFIRM})" in ran.err
+    assert paid(bank) == [0, 0]
+    assert (ask("batch - --expect-total 79.00", stdin=book).exit, paid(bank)) == (Exit.OK, [20_50, 19_00])
+
+
+def test_sum_that_is_no_payment_or_the_total_row_of_a_table_stays_refused(ask, bank):
+    rows = [HEADER, ["firm", "ann", "1900.00"]]
+    ran = ask("batch - --expect-total 3800.00", stdin=workbook([*rows, ["Total", "", SUM]]))
+    assert "-:3: amount: cell C3 is the total of the other rows (delete this row)\n" in ran.err
+    book = workbook([*rows, ["firm", "ben", SUM]], table='ref="A1:C3" totalsRowCount="1"')
+    assert (ask("batch - --expect-total 3800.00", stdin=book).exit, paid(bank)) == (Exit.USAGE, [0, 0])
+
+
+# The open tab
+
+
+def tabs(december, *, open_tab=1, state="visible", november=("to", "amount")):
+    book, content = openpyxl.Workbook(), BytesIO()
+    book.active.title = "November"
+    book.active.append(november)
+    book.active.append(["ann", 20.5])
+    book.create_sheet("December").append(december)
+    book.active = open_tab
+    book.save(content)
+    with ZipFile(content) as archive:
+        parts = {name: archive.read(name).decode() for name in archive.namelist()}
+    parts["xl/workbook.xml"] = parts["xl/workbook.xml"].replace('"2" state="visible"', f'"2" state="{state}"')
+    return zipped(parts)
+
+
+def test_open_tab_with_one_of_the_columns_needs_the_sheet_flag(ask, bank):
+    book = tabs(["Net pay", "Employee"], november=("Employee", "Net"))
+    command = "batch - --from firm --column Employee=to --column Net=amount"
+    ran = ask(command, stdin=book)
+    assert (ran.exit, paid(bank)) == (Exit.USAGE, [0, 0])
+    assert ran.err == (
+        "error: USAGE: - is open at the sheet 'December', which has the heading 'Employee' in cell B1, but only "
+        "'November' has all the columns (nothing was sent; name the sheet that you mean with --sheet)\n"
+    )
+    assert (ask(f"{command} --sheet November", stdin=book).exit, paid(bank)) == (Exit.OK, [20_50, 0])
+
+
+@pytest.mark.parametrize(
+    ("december", "options"), [(["to"], {"open_tab": 0}), (["to"], {"state": "hidden"}), (["Pay to ann"], {})]
+)
+def test_other_tab_needs_no_flag_if_it_is_not_open_or_has_no_column(ask, bank, december, options):
+    assert (ask("batch - --from firm", stdin=tabs(december, **options)).exit, paid(bank)) == (Exit.OK, [20_50, 0])
+
+
+def test_chart_counts_as_a_tab(ask, bank):
+    parts = parts_of([HEADER, ["firm", "ann", 2.5]])
+    tab_list = '<bookViews><workbookView activeTab="1"/></bookViews><sheets><sheet name="Chart" r:id="r9"/>'
+    parts["xl/workbook.xml"] = parts["xl/workbook.xml"].replace("<sheets>", tab_list)
+    assert [sheet.is_open for sheet in Book(zipped(parts)).sheets] == [True]
+
+
+# account import
+
+
+@pytest.mark.parametrize(
+    ("column", "cell", "said"),
+    [
+        ("initial_balance", (1250, CENTS), "holds 1250, but its format"),
+        ("floor", (-1250, "0.00;0.00,"), "holds -1250, but its format"),
+        ("initial_balance", (1250, DOLLARS), "shows $, and the account has EUR"),
+        ("ceiling", (1250, DOLLARS), "shows $, and the account has EUR"),
+        ("initial_balance", (1250, "0.00", "struck"), "is struck through (delete the row if the account is not wanted"),
+    ],
+)
+def test_account_is_refused_for_its_format_or_font_unless_it_exists(ask, bank, column, cell, said):
+    book = formatted([["account", column], ["eve", cell]])
+    ran = ask("account import -", stdin=book)
+    assert (ran.exit, f"-:2: {column}: cell B2 {said}" in ran.err, "--expect-total" in ran.err) == (2, True, False)
+    assert ask("account import -", stdin=formatted([["account", column], ["eve", (cell[0], "0.00")]])).exit is Exit.OK
+    assert ask("account import -", stdin=book).err.endswith("1 row: 1 already opened\n")
+
+
+def test_account_list_may_show_cents_and_the_currency_of_each_row(ask, bank):
+    bank.add_currency("USD", exponent=2)
+    rows = [["account", "currency", "floor"], ["eve", "", (-1250, r'0\.00 "€"')], ["fay", "USD", (-500, DOLLARS)]]
+    assert ask("account import - --units minor", stdin=formatted(rows)).err == "2 rows: 2 opened\n"
+    assert bank.get_account("eve").floor == -12_50
+
+
+# reconcile
+
+
+def warnings_of(ran):
+    return [line.removeprefix("warning: ") for line in ran.err.splitlines() if line.startswith("warning: ")]
+
+
+@pytest.mark.parametrize(
+    ("cell", "warning"),
+    [
+        (
+            (30, DEBIT),
+            f"holds 30, but its format {DEBIT} may show something else; the same goes for line 4 "
+            "(the stored number is compared; save the sheet as CSV, which keeps a shown sign)",
+        ),
+        (
+            (30, DOLLARS),
+            "shows $, and the account has EUR; the same goes for line 4 "
+            "(the number is compared as it is; correct the row or its format)",
+        ),
+        (
+            (30, "0.00", "struck"),
+            "is struck through; the same goes for line 4 (it is compared anyway; delete a row that is cancelled)",
+        ),
+    ],
+)
+def test_comparison_warns_and_uses_the_stored_value(ask, bank, cell, warning):
+    def statement(amount):
+        return formatted([["reference", "amount"], ["a", 80.5], ["b", amount], ["c", amount]])
+
+    ran, plain = ask(RECONCILE, stdin=statement(cell)), ask(RECONCILE, stdin=statement(30))
+    assert (ran.exit, ran.out, ran.out.count("\t30.00")) == (plain.exit, plain.out, 4)
+    assert warnings_of(ran) == [f"amount: cell B3 {warning}"]
+
+
+def test_comparison_is_silent_on_what_it_leaves_out_or_reads_as_shown(ask, bank):
+    rows = [["reference", "amount"], ["a", (-30, '0.00" Cr";0.00" Dr"')], ["b", (5, '0.00 "€"')]]
+    ran = ask(RECONCILE, stdin=formatted([*rows, ["Closing balance", (25, DEBIT, "struck")]]))
+    assert ("cell" in ran.err, "-30.00" in ran.out) == (False, True)
+
+
+def test_comparison_warns_of_a_fee_and_of_the_open_tab(ask, bank):
+    book = formatted([["reference", "amount", "fee"], ["a", 80.5, (1, DEBIT)]])
+    assert "warning: fee: cell C2 holds 1" in ask(f"{RECONCILE} --fee-column fee --fee-reference f", stdin=book).err
+    ran = ask(RECONCILE, stdin=tabs(["amount"], november=("reference", "amount")))
+    assert ("warning: the workbook is open at the sheet 'December'" in ran.err, "20.50" in ran.out) == (True, True)
