@@ -29,7 +29,7 @@ POSTGRES_DRIVERS = {"asyncpg", "psycopg2"}
 SETUP_ONLY = LARGE_PACKAGES | POSTGRES_DRIVERS
 # The programs that a test finds on the PATH if it is quick or only `slow`. Add only what every Linux has, besides make.
 BASIC_PROGRAMS = ("bash", "cat", "cp", "env", "make", "mkdir", "mv", "nproc", "rm", "sed", "sh", "sleep", "touch")
-COMPILERS = {"cargo", "cc", "gcc", "go", "javac"}  # Only the full run installs them.
+NIGHTLY_PROGRAMS = {"cargo", "cc", "gcc", "go", "javac", "soffice"}  # Only the full run installs them.
 
 _BASIC_PATH = pytest.StashKey[str]()
 _running = []  # the test that runs, or the file that a quick run imports
@@ -61,7 +61,7 @@ def _check_marks_of(test, needed):
     allowing, advice = (LONG, "slow") if needed in LARGE_PACKAGES else (HEAVY, "tools")
     if long_marks(test).isdisjoint(allowing):
         pytest.fail(f"{test.name} needs {needed}: mark it `{advice}`", pytrace=False)
-    if needed in COMPILERS and not test.get_closest_marker("nightly"):
+    if needed in NIGHTLY_PROGRAMS and not test.get_closest_marker("nightly"):
         pytest.fail(f"{test.name} needs {needed}: mark it `nightly`", pytrace=False)
 
 
