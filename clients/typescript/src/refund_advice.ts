@@ -122,7 +122,7 @@ class Adviser {
     const losses = [...changesOf(rests)]; // what an account got by these legs, it pays in their refund
     // An earlier refund that has stopped at a clearing account is still owed to the payer. One that has reached a wallet is meant to stay.
     const paidBack = changesOf(this.#charges.map((leg) => ({ ...leg, amount: leg.reversed })));
-    const holders = losses.filter(([name, loss]) => loss > 0n && paidBack.get(name)! < 0n && !payers.has(name)).map(([name]) => name).sort();
+    const holders = losses.filter(([name, loss]) => loss >= 0n && paidBack.get(name)! < 0n && !payers.has(name)).map(([name]) => name).sort();
     if (holders.length > 0) return `only you know whether an earlier refund should stay with ${listed(holders)}, or go on to the payer`;
     const others = losses.filter(([name, loss]) => loss < 0n && !payers.has(name)).map(([name]) => name).sort();
     if (others.length > 0 && !this.given.proRata) {

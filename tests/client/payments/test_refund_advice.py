@@ -164,6 +164,13 @@ def test_no_call_is_advised_while_a_clearing_account_holds_an_earlier_refund(ban
     assert changes(bank, partial(follow, bank, advised_call(refused.value))) == {"ann": 5_00, "s:1": -5_00}
 
 
+def test_no_call_is_advised_if_an_earlier_refund_has_only_made_good_what_a_clearing_account_added(bank):
+    pay(bank, [("ann", "clearing", 80_00), ("clearing", "s:1", 100_00)])
+    bank.reverse("order#2", 20_00)
+    with pytest.raises(errors.InvalidArgument, match="an earlier refund should stay with clearing"):
+        bank.reverse_transaction("order", amount=20_00, payer="ann")
+
+
 def test_guides_way_through_refunds_a_part_of_an_exchange_after_a_top_up(bank):
     pay(bank, [("card", "ann", 100_00), ("ann", "desk", 100_00), ("PTS:desk", "PTS:s", 95)])
     with pytest.raises(errors.InvalidArgument, match="no call is advised"):

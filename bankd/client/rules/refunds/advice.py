@@ -10,7 +10,7 @@ it is advised only if all of this holds:
 - The payer of an amount is known, and no other account gets money, unless the caller has asked for `pro_rata`.
 - No account pays back more than it has *kept*: what it got in the transaction less what it paid, after earlier refunds.
   Otherwise a wallet or a clearing account that only passed the money on would pay for the refund.
-- No account that would pay holds an earlier refund, which may be on its way to the payer.
+- For an amount, no account that would pay or pass money on holds an earlier refund, which may be meant for the payer.
 
 The first such call wins: the refund as it was asked for, then the same refund of fewer legs, then a single leg.
 """
@@ -177,7 +177,7 @@ class Adviser:
         # An earlier refund that has stopped at a clearing account is still owed to the payer, and the sellers must not
         # pay it again. One that has reached a wallet, or a waived fee, has the same legs, but is meant to stay.
         got_back = changes_of([(leg, leg.reversed) for leg in self._charges])
-        if holders := sorted(name for name in changes.keys() - payers if changes[name] < 0 < got_back[name]):
+        if holders := sorted(name for name in changes.keys() - payers if got_back[name] > 0 >= changes[name]):
             return f"only you know whether an earlier refund should stay with {_listed(holders)}, or go on to the payer"
         others = sorted(name for name, change in changes.items() if change > 0 and name not in payers)
         if others and not self.given.pro_rata:
