@@ -39,6 +39,7 @@ def transaction_id(row: Transfer) -> str:
 
 
 def transaction_id_of(row_id: str, leg: int, legs: int) -> str:
+    """Like `transaction_id`, for a row that is stored in columns: its id, its leg's number, and the count of legs."""
     return row_id.rpartition("#")[0] if leg and legs > 1 else row_id
 
 

@@ -121,11 +121,14 @@ def known_endpoints(bank: SyncBankClient) -> tuple[str, ...]:
 
 
 class NodeReader:
-    """A connection of a blocking client to one node, for queries whose answers the caller decodes."""
+    """A connection of a blocking client to one node, for queries whose answers the caller decodes.
+
+    With the endpoint "", it is the client's own connection, which moves to another node if that one fails.
+    """
 
     def __init__(self, bank: SyncBankClient, endpoint: str, retry: RetryPolicy | None = None) -> None:
         self.endpoint = endpoint
-        self._driver = bank._driver.pinned_to(endpoint, retry or RetryPolicy())
+        self._driver = bank._driver.pinned_to(endpoint, retry or RetryPolicy()) if endpoint else bank._driver
 
     def read(self, query: Query, mode: ReadMode, decode: Callable[[bytes], T], timeout_s: float) -> T:
         """Return the decoded answer of this node. Raises BankError."""
@@ -137,4 +140,5 @@ class NodeReader:
         return run_blocking(self._driver.run(call, timeout_s))
 
     def close(self) -> None:
-        self._driver.close()
+        if self.endpoint:
+            self._driver.close()

@@ -330,18 +330,24 @@ def test_a_stale_export_needs_no_leader(exporter):
     assert (set(read_modes(node)), exporter.by_column) == ({Stale(), AtLeast(13)}, 58)
 
 
+def test_an_export_asks_no_other_node_than_the_one_that_lists_its_changes(exporter):
+    with plain_books().nodes(3) as (listing, *others):
+        exporter.assert_same(listing, "--read", "stale")
+    calls = [count_calls(node, method) for node in others for method in (Method.READ_BLOCKS, Method.GET_NODE_STATUS)]
+    assert (calls, exporter.by_column) == ([0] * 4, 58)
+
+
 # Failures
 
 
-@pytest.mark.parametrize(("count", "from_blocks"), [(2, 58), (1, 30)], ids=["the next node", "the list"])
-def test_the_export_goes_on_if_a_node_fails_between_two_blocks(exporter, count, from_blocks):
+def test_the_export_lists_the_rest_if_a_read_fails_between_two_blocks(exporter):
     books = plain_books()
-    with books.nodes(count) as nodes:
-        expected_ran, expected = exporter.listed(nodes[0])
-        before_blocks(books, 24, lambda: nodes[-1].script(Refuse(DAMAGED)))
-        assert exporter.run(nodes[0]) == expected_ran
-    assert (exporter.file.read_bytes(), exporter.from_blocks) == (expected, from_blocks)
-    assert count_calls(nodes[-1], Method.READ_BLOCKS) > 4
+    with one_node(books) as node:
+        expected_ran, expected = exporter.listed(node)
+        before_blocks(books, 24, lambda: node.script(Refuse(DAMAGED)))
+        assert exporter.run(node) == expected_ran
+    assert (exporter.file.read_bytes(), exporter.from_blocks) == (expected, 30)
+    assert count_calls(node, Method.READ_BLOCKS) > 4
 
 
 def press_ctrl_c(monkeypatch):

@@ -6,14 +6,16 @@ affects that, too. So a failure here is only mentioned with -v.
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
+from functools import partial
 from typing import Any, Final
 
 from bankctl.commands.history.export.page import Page, ValueColumns
-from bankctl.commands.history.export.stored_rows import open_nodes_quietly
+from bankctl.commands.history.export.stored_rows import NODE_S
 from bankctl.commands.history.watch import REVERSAL
 from bankctl.printing.columns import Row
 from bankctl.session.command_context import CommandContext
 from bankd.books.export.changes import EntryTest, PlainTransfers, read_changes
+from bankd.books.export.sources import NodeSource
 from bankd.client import Change
 from bankd.client.rules.rows import transaction_id_of
 from bankd.core.labels import unpack_labels
@@ -36,9 +38,9 @@ def block_pages(
     Yield none if fewer than `rows_min` rows are left. Raises OutOfTime if --timeout has expired.
     """
     try:
-        source = open_nodes_quietly(context, index)
-        if source is None:
-            return
+        # The client's own connection keeps the load on the node that has listed the changes, and waits for no other.
+        timeout_s = partial(context.at_most_s, NODE_S)
+        source = NodeSource(context.bank, endpoints=[""], index=index, timeout_s=timeout_s, on_failure=lambda *_: None)
         with closing(source):
             for page in read_changes(source, position, is_too_late, rows_min):
                 context.left_s()  # This checks --timeout, because pages of openings come without a call.
@@ -47,7 +49,7 @@ def block_pages(
                 else:
                     yield Page(rows_of(page.others), _by_column(page.plain), page.is_plain)
     except BankError as error:
-        context.printer.detail(f"no node sends its stored blocks, so the changes are listed: {error}")
+        context.printer.detail(f"the node sends no stored blocks, so the changes are listed: {error}")
 
 
 def _by_column(plain: PlainTransfers) -> ValueColumns:

@@ -22,6 +22,7 @@ from bankctl.session.command_context import HISTORY_S, PAGE_ROWS, CommandContext
 from bankd.base.terminal.terminal import Progress
 from bankd.client import Change, ChangesPage
 from bankd.client.rules.rows import transaction_id
+from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import BankError
 from bankd.status import NodeStatus
 from bankd.types import DEFAULT_CURRENCY, LegKind, ReadMode
@@ -236,6 +237,8 @@ class ChangeFeed:
         if self._account is not None:
             return False
         if not self._status.digest:  # The caller is a tenant. If it asked for blocks, the node would log a denied call.
+            return False
+        if self._status.cluster_version > CLUSTER_VERSION_NEWEST:  # Its blocks may have columns that are unknown here.
             return False
         changes_needed = LISTED_CHANGES_MIN + self._rows_min
         recent_entries = recent_indexes[-1] - recent_indexes[0] + 1

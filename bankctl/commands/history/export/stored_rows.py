@@ -1,23 +1,23 @@
-"""Choose the nodes from which `export` and `seal` download the history.
+"""Choose the nodes from which `export --format parquet` and `seal` download the whole history.
 
 These commands read the history in the blocks in which a node stores it. A block has rows of all accounts, so a tenant
-(a caller that may read only some accounts) cannot read them.
+(a caller that may read only some accounts) is refused.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from bankctl.commands.cluster.status import ask_nodes, node_named
 from bankctl.errors import CommandFailed, Failure, refusal
 from bankctl.session.command_context import CommandContext
-from bankd.base.cluster_view import ClusterView, NodeView
+from bankd.base.cluster_view import NodeView
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import BankError, Code, Exit
 from bankd.types import ReadMode
 
 if TYPE_CHECKING:
-    from bankd.books.export.sources import BankSource, NodeSource
+    from bankd.books.export.sources import BankSource
 
 NODE_S: Final = 10.0  # the wait for one answer before the next node is asked; long enough for a restart
 
@@ -31,10 +31,15 @@ def nodes_to_read(context: CommandContext, name: str | None) -> list[NodeView]:
       CommandFailed: there is no such node, or the rows may have columns that this release does not know.
     """
     view = ask_nodes(context)
-    if _is_newer(view):
+    if (view.cluster_version or 0) > CLUSTER_VERSION_NEWEST:
         message = f"the cluster has version {view.cluster_version}, and may have rows that this bankctl does not know"
         raise refusal("PROGRAM_TOO_OLD", message, "use a newer bankctl")
-    return _best_first(view) if name is None else [node_named(view, name)]
+    if name is not None:
+        return [node_named(view, name)]
+    reachable = [node for node in view.nodes if node.status is not None]
+    # False sorts first. Nodes that are still recovering lost data go last, and ties go to the most up-to-date node.
+    reachable.sort(key=lambda node: (bool(node.refilling), node.status is view.leader, -node.applied))
+    return [*reachable, *(node for node in view.nodes if node.status is None)]
 
 
 def open_nodes(
@@ -48,8 +53,18 @@ def open_nodes(
       CommandFailed: the nodes are too old, or the caller is a tenant.
       BankError: all nodes have failed.
     """
+    from bankd.books.export.sources import NodeSource
+
+    reachable = [node for node in nodes if node.status is not None]
+    names = {node.endpoint: node.name for node in reachable or nodes}
+
+    def note(endpoint: str, error: BankError) -> None:
+        context.printer.note(f"{names[endpoint]}: {error}; going on with the next node")
+
     try:
-        return _open(context, nodes, context.last_index(read=read), context.printer.note)
+        index = context.last_index(read=read)
+        timeout_s = partial(context.at_most_s, NODE_S)
+        return NodeSource(context.bank, endpoints=list(names), index=index, timeout_s=timeout_s, on_failure=note)
     except BankError as error:
         if error.reason == "PROGRAM_TOO_OLD":
             hint = "upgrade a node, or save a backup with bankctl snapshot save, and read that with --backup"
@@ -58,37 +73,3 @@ def open_nodes(
             message = f"{what} has the rows of all accounts, and this caller may read only some"
             raise CommandFailed(Failure(Exit.NOT_ALLOWED, error.code, error.reason, message, hint_for_tenant)) from None
         raise
-
-
-def open_nodes_quietly(context: CommandContext, index: int) -> "NodeSource | None":
-    """Return a source that has the log up to `index`, for a command that can do without one.
-
-    Return None if the cluster is newer than this release. Raises BankError if all nodes have failed, or are too old.
-    """
-    view = ask_nodes(context)
-    return None if _is_newer(view) else _open(context, _best_first(view), index, context.printer.detail)
-
-
-def _is_newer(view: ClusterView) -> bool:
-    return (view.cluster_version or 0) > CLUSTER_VERSION_NEWEST
-
-
-def _best_first(view: ClusterView) -> list[NodeView]:
-    reachable = [node for node in view.nodes if node.status is not None]
-    # False sorts first. Nodes that are still recovering lost data go last, and ties go to the most up-to-date node.
-    reachable.sort(key=lambda node: (bool(node.refilling), node.status is view.leader, -node.applied))
-    return [*reachable, *(node for node in view.nodes if node.status is None)]
-
-
-def _open(context: CommandContext, nodes: Sequence[NodeView], index: int, say: Callable[[str], None]) -> "NodeSource":
-    """Return a source for the nodes that have answered, or else for all. `say` gets a line for each failover."""
-    from bankd.books.export.sources import NodeSource
-
-    reachable = [node for node in nodes if node.status is not None]
-    names = {node.endpoint: node.name for node in reachable or nodes}
-
-    def note(endpoint: str, error: BankError) -> None:
-        say(f"{names[endpoint]}: {error}; going on with the next node")
-
-    timeout_s = partial(context.at_most_s, NODE_S)
-    return NodeSource(context.bank, endpoints=list(names), index=index, timeout_s=timeout_s, on_failure=note)
