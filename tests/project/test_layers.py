@@ -100,7 +100,8 @@ ONLY = {
     "shipper": f"{VALUES} base.system base.text client core storage wire.entries",  # It is only a client.
     "server.node": f"{VALUES} base core storage wire server.auth server.monitoring server.process server.turns",
     "server.node.grpc": f"{VALUES} base client core pb server wire",
-    "web": f"{CORE_VALUES} base.extras base.text books client embedded money",  # It has no rules of its own.
+    # It has no rules of its own.
+    "web": f"{CORE_VALUES} base.extras base.system.os_sockets base.text books client embedded money",
     # Reports read only through the client.
     "books": f"{CORE_VALUES} base.system base.text client core.ledger.reads.patterns wire.turnover",
     "books.export": f"{CORE_VALUES} base.system client core.ledger storage wire",

@@ -10,7 +10,8 @@ make a scan of all files drop each one before it is needed again.
 from __future__ import annotations
 
 import mmap
-import threading
+from collections.abc import Mapping
+from itertools import accumulate
 from typing import TYPE_CHECKING, Final
 
 from bankd.core.ledger.spilled import HistoryFile
@@ -42,20 +43,24 @@ class _Columns:
 
 
 class KeptAmounts:
-    """The kept columns of all files. Page reads use them one step at a time, and `limit` may run in another thread."""
+    """The kept columns of all files. Page reads use them one step at a time, and `limit` may run in another thread.
+
+    That needs no lock, because the dictionary is replaced and never changed. At worst, a race drops a file too early,
+    or keeps one until the next call of `limit`.
+    """
 
     def __init__(self) -> None:
-        self.size_bytes = 0
         self._bytes_max = KEPT_BYTES_MAX
-        self._by_content: dict[bytes, _Columns] = {}
-        self._lock = threading.Lock()
+        self._by_content: Mapping[bytes, _Columns] = {}
+
+    @property
+    def size_bytes(self) -> int:
+        return sum(kept.size_bytes for kept in self._by_content.values())
 
     def limit(self, bytes_max: int) -> None:
         """Keep at most this much from now on, and never more than KEPT_BYTES_MAX."""
-        with self._lock:
-            self._bytes_max = min(max(bytes_max, 0), KEPT_BYTES_MAX)
-            while self.size_bytes > self._bytes_max:
-                self._drop_oldest()
+        self._bytes_max = min(bytes_max, KEPT_BYTES_MAX)
+        self._keep_newest(self._by_content)
 
     def read(
         self, file: HistoryFile, reader: HistoryReader, first_row: int, blocks: int
@@ -81,20 +86,21 @@ class KeptAmounts:
 
     def _columns_of(self, file: HistoryFile, rows: int) -> _Columns | None:
         """Return the columns of a file, which may be new and empty, or None if there is no room for them."""
-        with self._lock:
-            if file.content_id in self._by_content:
-                return self._by_content[file.content_id]
-            if self.size_bytes + rows * ROW_BYTES > self._bytes_max:
-                if all(kept.number >= file.number for kept in self._by_content.values()):
-                    return None
-                self._drop_oldest()  # All files have the same number of rows, so this makes room.
-            try:
-                kept = self._by_content[file.content_id] = _Columns(file.number, rows)
-            except OSError:  # The system has refused the memory. The search works without it.
-                return None
-            self.size_bytes += kept.size_bytes
-            return kept
+        by_content = self._by_content
+        if file.content_id in by_content:
+            return by_content[file.content_id]
+        newer_bytes = sum(kept.size_bytes for kept in by_content.values() if kept.number >= file.number)
+        if newer_bytes + rows * ROW_BYTES > self._bytes_max:
+            return None
+        try:
+            kept = _Columns(file.number, rows)
+        except OSError:  # The system has refused the memory. The search works without it.
+            return None
+        self._keep_newest({**by_content, file.content_id: kept})
+        return kept
 
-    def _drop_oldest(self) -> None:
-        oldest = min(self._by_content, key=lambda content_id: self._by_content[content_id].number)
-        self.size_bytes -= self._by_content.pop(oldest).size_bytes
+    def _keep_newest(self, by_content: Mapping[bytes, _Columns]) -> None:
+        """Keep the newest of these files, as far as they fit."""
+        newest_first = sorted(by_content.items(), key=lambda item: -item[1].number)
+        totals = accumulate(kept.size_bytes for _, kept in newest_first)
+        self._by_content = dict(newest_first[: sum(total <= self._bytes_max for total in totals)])

@@ -37,7 +37,6 @@ from bankd.server.monitoring.histogram import Histogram
 from bankd.server.node.io.disk import DiskWriter
 from bankd.server.node.io.sender import AutoResetEvent
 from bankd.server.node.replica_driver.counters import RecentDurations
-from bankd.server.turns.forwarding import CallCount
 from bankd.server.turns.ticks import NEVER_NS
 from bankd.server.turns.turns import EffectHandler, Turns
 
@@ -74,7 +73,6 @@ class ReplicaLoop:
     ) -> None:
         self.replica = replica
         self.turns = Turns(replica, handler, self, now_ns=monotonic_ns(), quiet_ticks_max=quiet_ticks_max)
-        self.forwarded = CallCount()  # the calls that this node has forwarded, and that wait for an answer
         self.applying = Histogram()  # the durations of the turns that applied entries
         self.commits = RecentDurations()  # the times from the proposal of an entry until it takes effect
         self.disk = DiskWriter(durable=self._durable, failed=self.fail)
