@@ -1,8 +1,8 @@
 """Offer `bank.backup`: wait until writes are in the continuous backup, and ask how the backup is doing.
 
-A *shipper* copies the bank's log to the *archive*, which is the backup's storage. An embedded bank (`bankd.embedded`)
-has its shipper in this process, and supplies a `LocalBackup`, to which the classes here forward. A cluster's shipper
-runs elsewhere, so its client waits at the leader (server/node/replica_driver/backup_gate.py).
+An embedded bank (`bankd.embedded`) has its shipper in this process, and supplies a `LocalBackup`, to which the classes
+here forward. A cluster's shipper runs elsewhere, so its client waits at the leader
+(server/node/replica_driver/backup_gate.py).
 """
 
 import os

@@ -4,8 +4,8 @@
 either client.
 
 The request for plain transfers has no fields for a value date, labels, `up_to`, `force` or `to_ceiling`. A transfer
-with one of these is sent as a transaction of one leg, which the ledger records in the same way. In both cases the write
-is a *row*, which `send_row` may batch with the writes of concurrent callers.
+with one of these is sent as a transaction of one leg, which the ledger records in the same way. In both cases
+`send_row` may batch the write with the writes of concurrent callers.
 """
 
 from collections.abc import Iterable, Mapping

@@ -2,9 +2,6 @@
 
 `BankClient` uses these coroutines as its methods, and `SyncBankClient` wraps them in blocking methods. So `self` is
 either client.
-
-A *row* is one record of the ledger's history: a transfer, a leg of any kind, or the header of a transaction with
-several legs. `Transfer` represents all of these.
 """
 
 from collections.abc import AsyncIterator, Callable, Collection

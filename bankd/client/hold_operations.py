@@ -3,9 +3,8 @@
 `BankClient` uses these coroutines as its methods, and `SyncBankClient` wraps them in blocking methods. So `self` is
 either client.
 
-Each write is a transaction of one leg. The ledger records that leg as a *row* of its history, and `Transfer` represents
-a row of any kind. A leg that changes a hold must name the hold's accounts and currency, so a method that gets only the
-id reads the hold first.
+Each write is a transaction of one leg. A leg that changes a hold must name the hold's accounts and currency, so a
+method that gets only the id reads the hold first.
 """
 
 from collections.abc import AsyncIterator, Mapping

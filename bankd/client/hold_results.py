@@ -1,8 +1,8 @@
 """Define the results of the calls for holds, which reserve money as a card authorization does.
 
 Amounts are ints of minor units, and fields that end in `_ns` are nanoseconds since 1970 UTC. `index` is the index in
-the Raft log that a result reflects. A *row* is a record of the ledger's history, and `Transfer` represents a row of any
-kind. A capture *beyond the hold* takes more than was reserved, as for a tip. results.py has the other conventions.
+the Raft log that a result reflects. A capture *beyond the hold* takes more than was reserved, as for a tip. results.py
+has the other conventions.
 """
 
 from datetime import datetime

@@ -1,8 +1,8 @@
 """Provide the base protocol and the helpers for the methods that the async and the blocking client share.
 
 The methods are coroutines. `BankClient` uses them as they are. `SyncBankClient` wraps them in `blocking`, which runs a
-coroutine to its end without an event loop. That works because the client's *driver*, the object that does the I/O,
-blocks on sockets and never suspends. `SyncBankClient` wraps async generators in `blocking_iterator`.
+coroutine to its end without an event loop. That works because the driver of a blocking client waits on sockets and
+never suspends. `SyncBankClient` wraps async generators in `blocking_iterator`.
 
 So `self` is either client, and a method may use only its `_driver` and `_options`. The classes in the modules
 `*_operations` are protocols that the clients satisfy.

@@ -7,13 +7,6 @@ and can be passed as the `at_least` of a later read.
 `to_dict` returns a result ready for JSON, in the shape of `bankctl -o json`. There 64-bit numbers are text, because
 JavaScript and others would round them. Statuses are names, times are RFC 3339 in UTC, and unknown values are left out.
 A FastAPI route can return a result as it is, and answers in the same shape (bankd/values/frameworks.py).
-
-A *row* is one record of the ledger's history: a transfer, a leg of any kind, or the header of a transaction with
-several legs. `Transfer` represents all of these.
-
-A *chain* is a run of legs that share one amount: each leg with `continues` covers what the legs before it have left. A
-chain either takes from several sources, or is a *waterfall*, which fills several targets up to their ceilings
-(`to_ceiling`).
 """
 
 from collections.abc import Mapping

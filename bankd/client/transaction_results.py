@@ -1,9 +1,8 @@
 """Define the requests and results of the calls for transactions, sums of balances and closed periods.
 
 Amounts are ints of minor units, and fields that end in `_ns` are nanoseconds since 1970 UTC. `index` is the index in
-the Raft log that a result reflects. The ledger records each leg as a *row* of its history, and `Transfer` represents a
-row of any kind. A field of the type `X | OrNone` is None only in a trial balance or a historical read. results.py has
-the other conventions.
+the Raft log that a result reflects. A field of the type `X | OrNone` is None only in a trial balance or a historical
+read. results.py has the other conventions.
 """
 
 from collections.abc import Mapping, Sequence

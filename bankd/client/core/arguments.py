@@ -1,8 +1,7 @@
 """Convert labels, lifetimes, velocity limits and other arguments of client methods to the ledger's format.
 
-A *row* is a record of the ledger's history, such as a transfer or a leg. Its *values* are a dict of its optional
-fields. toolkit/arguments.py has the converters for simple types: `text` (str), `whole` and `money` (int), `day` (an ISO
-date) and `moment` (nanoseconds).
+toolkit/arguments.py has the converters for simple types: `text` (str), `whole` and `money` (int), `day` (an ISO date)
+and `moment` (nanoseconds).
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence

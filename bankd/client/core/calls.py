@@ -9,10 +9,6 @@ handshake. `Feature.CARDS` stands for extensions of holds, captures with `beyond
 Some calls have a preferred request, and a fallback for older nodes. Their `for_node` function takes the flags of the
 chosen node, and returns the call with the request that this node understands. No node is chosen yet when such a call is
 built. So it starts with the preferred request, but requires only the features of the fallback.
-
-A *row* is one record of the ledger's history: a transfer, a leg of any kind, or the header of a transaction with
-several legs. `Transfer` represents all of these. A *tenant* is a caller that may read only the accounts with certain
-prefixes.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

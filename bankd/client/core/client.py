@@ -1,15 +1,15 @@
 """Make every decision about the calls of both clients, without any I/O.
 
-A driver owns the sockets and the clock. It reports to the core what happened: a call was made, a connection was made,
-bytes arrived, or time passed. Then it does what the core asks for:
+A driver reports to the core what happened: a call was made, a connection was made, bytes arrived, or time passed. Then
+it does what the core asks for:
 
     finished          callers to wake; their results are in place
     take_actions      connections to open and to close
     bytes_to_send     what to write to a connection
     wake_at           when to call `handle_timers`
 
-A `Pending` is one caller's wait for its result, and a `Request` is what is sent for one or more callers. A *row* is a
-single transfer or transaction that may share a request, and is its own `Pending`. A *Hello* is the handshake message.
+A `Pending` is one caller's wait for its result, and a `Request` is what is sent for one or more callers. A batch row is
+its own `Pending`.
 
 The life of a call
 1. It waits until fewer than `max_in_flight` calls are in progress, and then for a connection. connector.py decides
@@ -31,9 +31,9 @@ Invariant: a call that has not ended is in exactly one of these places. This mod
 Only a call on the fast path is in none of them. The blocking driver sends it by itself on an idle connection, and hands
 it over with `sent` if anything other than its answer comes next (drivers/sockets.py).
 
-A client *pins* the id of its cluster, so that it never retries a write on another one (known_cluster.py). A leaderless
+A client pins the id of its cluster, so that it never retries a write on another one (known_cluster.py). A leaderless
 node may be left over from before a restore, so the id in its Hello is only kept in `connection.unpinned_cluster_id`.
-Each call to such a node first *claims* that id, which keeps other threads from pinning a different one. `end_claim`
+Each call to such a node first claims that id, which keeps other threads from pinning a different one. `end_claim`
 releases the claim. It also pins the id if `binds` is true: the node's ledger has answered, or may have taken a write.
 """
 

@@ -1,8 +1,8 @@
 """Build the administrative calls, and check the preconditions of an upgrade. calls.py builds the ledger's calls.
 
 Each builder returns a `ClientCall`: an encoded request with the decoder of its response. cluster_operations.py sends
-most of them. The *cluster version* selects the data formats that all nodes use. A node's *program* is the release of
-bankd that it runs, which supports cluster versions up to its `cluster_version_max`.
+most of them. A node's *program* is the release of bankd that it runs, which supports cluster versions up to its
+`cluster_version_max`.
 """
 
 from collections.abc import Callable, Iterable, Sequence

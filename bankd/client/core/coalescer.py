@@ -13,8 +13,7 @@ burst into two requests of similar size. Take a burst of 100 callers:
 - While a request is in flight, the next one waits for more than a quarter of the burst, 25 transfers (`ready`).
   Otherwise one late caller would get the second request, and so a log entry, to itself.
 
-Transactions are gathered in the same way, in requests of their own. A *row* is a transfer or a transaction that waits
-here (batches.py).
+Transactions are gathered in the same way, in requests of their own. Both kinds wait here as batch rows (batches.py).
 
 Every caller gets the answer that it would get alone. A node refuses a request as a whole, perhaps because of one row.
 So after a refusal that the rows might not get alone, they are sent again separately (`split_size_after`, `split`).

@@ -1,7 +1,6 @@
 """Speak the framed protocol on one connection: the handshake, numbered calls, and the detection of a dead node.
 
-A *Hello* is the handshake message that each side sends first. The *driver* owns the socket, and the *core* (client.py)
-owns this object.
+The driver owns the socket, and the core (client.py) owns this object.
 
 Rules
 - An answer belongs only to the call whose number it carries. A client never uses a number twice, so the answer to a

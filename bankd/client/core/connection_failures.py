@@ -2,9 +2,8 @@
 
 The client's core (client.py) calls these functions. They return a `Refusal`, which is an error as plain data.
 
-`folder` is None for a client on the network. A *shared folder* is the data directory of an embedded bank that several
-processes have opened. One process hosts the node, and the others connect to it. Such a client has no network address to
-report. So its errors name the host process, and `explain_silence` says why that process does not respond.
+`folder` is None for a client on the network. The client of a shared folder has no network address to report. So its
+errors name the process that hosts the node, and `explain_silence` says why that process does not respond.
 """
 
 import attrs

@@ -1,10 +1,9 @@
 """Set up each new connection: its TLS, the token in its Hello, and its head start.
 
-connector.py chooses the address, and the driver opens the socket. A *Hello* is the handshake message that each side
-sends first. The *token* is the client's access token.
+connector.py chooses the address, and the driver opens the socket.
 
 Rules
-- Each connection asks for the token again, because the application may supply it through a callback.
+- Each connection asks for the client's access token again, because the application may supply it through a callback.
 - Without TLS, a token is sent only to this machine, whatever addresses the nodes report.
 - A connection has a *head start*: the time to get its node's Hello before the next node is tried, too. With a short
   timeout, the head start is shorter. Otherwise a new client would spend its whole call on a frozen first node.

@@ -4,9 +4,9 @@ Rules
 - A leader hint is followed immediately, but at most HOPS_MAX times in a row, so that nodes that disagree about the
   leader cannot send a client around forever. After that, hints are ignored for a while. Any node will do, since every
   node forwards calls.
-- A node that failed is tried again only after every other known node was tried. This is called a round. After a round
+- A node that failed is tried again only after every other known node was tried. This is called a *round*. After a round
   without success, the connector waits.
-- A failure is excused if it says nothing about the node: an idle connection ended, or the host's name is still being
+- A failure is *excused* if it says nothing about the node: an idle connection ended, or the host's name is still being
   looked up. An excused node is tried again at the end of the round.
 - A name with several addresses has failed only when its last address has.
 - Nodes report the members. The list of the newest configuration replaces earlier ones, so removed members are dropped.

@@ -1,9 +1,5 @@
 """Convert the records in a node's responses to the public results `Transfer`, `Transaction`, `Account` and `Hold`.
 
-A *row* is one record of the ledger's history: a transfer, a leg of any kind, or the header of a transaction with
-several legs. `Transfer` represents all of these. A row's optional fields, also called columns or values, come as a
-dict.
-
 Results are frozen. For speed, `transfer_of` fills in a mutable subclass, and then changes the class of the instance
 (result_parts.py).
 """

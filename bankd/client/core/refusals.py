@@ -6,14 +6,7 @@ since a retry gets the recorded refusal whatever the accounts hold by then. Each
 A message is built from the parts of a `RefusalText`. Advice belongs in its part `advice`, and never in the cause. Only
 then does the message add that the next try needs a new id.
 
-A *row* is one record of the ledger's history: a transfer, a leg of any kind, or the header of a transaction with
-several legs. `Transfer` represents all of these. A *tenant* is a caller that may read only the accounts with certain
-prefixes.
-
-A *chain* is a run of legs that share one amount: each leg with `continues` covers what the legs before it have left. A
-chain either takes from several sources, or is a *waterfall*, which fills several targets up to their ceilings
-(`to_ceiling`). `at_most` caps one leg of a chain. In a capture, `beyond` is the part of the amount that the hold did
-not cover.
+`at_most` caps one leg of a chain. In a capture, `beyond` is the part of the amount that the hold did not cover.
 
 See docs/reference/rules.md for K44 and K52.
 """

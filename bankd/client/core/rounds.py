@@ -1,17 +1,17 @@
 """Decide whether and when a client without a connection tries the nodes again, and remember why they have failed.
 
-A *round* tries each known node once (endpoints.py). A node *refuses* the client if its error is permanent, such as a
-wrong token. A node of *another bank* always refuses the client. That may be an unrelated bank, which has a different
-*bank number* (the id of a ledger). Or it may be a copy of the client's bank that was restored from a backup, which has
-the same bank number, but a new cluster id.
+endpoints.py explains rounds, and which failures are excused. A node *refuses* the client if its error is permanent,
+such as a wrong token. A node of *another bank* always refuses the client. That may be an unrelated bank, which has a
+different bank number (known_cluster.py). Or it may be a copy of the client's bank that was restored from a backup,
+which has the same bank number, but a new cluster id.
 
 When all nodes have failed, the first rule that applies decides:
 
-- If some failures were *excused*, because they say nothing about the node (an idle connection ended, or DNS is slow),
-  those nodes are tried again in the same round. A refusal normally prevents this. The exception is a refusal from
-  another bank that does not look like a restored copy of the client's: then the excused nodes get one more try.
-- If a node is *late*, which means that a connection still waits for its Hello (the handshake message), and a new
-  round cannot help, the calls wait for that Hello.
+- If some failures were excused, those nodes are tried again in the same round. A refusal normally prevents this. The
+  exception is a refusal from another bank that does not look like a restored copy of the client's: then the excused
+  nodes get one more try.
+- If a node is *late*, which means that a connection still waits for its Hello, and a new round cannot help, the calls
+  wait for that Hello.
 - If a node refused the client, or the retry policy is exhausted, the calls fail with `failure`.
 - Otherwise the calls wait for a new round at `retry_at`, which skips the late nodes.
 
@@ -22,9 +22,6 @@ a node of another bank counts as merely unreachable in two cases:
 - Its address is *stray*, which means unrelated to the client's cluster (known_cluster.py).
 - The responding nodes of the client's own bank outnumber those of other banks. A tie is enough, unless one of the other
   banks may be a restored copy of the client's.
-
-A *shared folder* is the data directory of an embedded bank that several processes have opened. One process hosts the
-node, and the others connect to it.
 """
 
 from collections.abc import Set

@@ -3,15 +3,15 @@
 A transaction is validated and encoded in the task of its caller, so an invalid one never joins a batch. A request is
 the concatenation of its encoded transactions, which is how protobuf encodes a repeated field.
 
-The first part of this module builds requests. There, a *row* is an item of a batch (batches.py): one caller's whole
-transaction, as a `TransactionRow`. A `TransactionBatch` is the request with several of them. `FastTransaction` is a
-shortcut around both, for a single transaction of plain transfers.
+The first half of this module builds requests. A `TransactionRow` is the batch row of one caller's whole transaction. A
+`TransactionBatch` is the request with several of them. `FastTransaction` is a shortcut around both, for a single
+transaction of plain transfers.
 
-The second part, from `_result` on, builds the results. A response has only the outcome of each transaction
+The second half, from `_result` on, builds the results. A response has only the outcome of each transaction
 (`TransactionDone`), so the client takes the rest from the legs that it has sent. There, and in
-`FastTransaction._decode`, a *row* is what the ledger's history records for one leg, represented by `Transfer`. A single
-leg has the id of its transaction, and several have ids such as "order-7#2" (K23 in docs/reference/rules.md). For speed,
-such a row is filled in as an `unfrozen_transfer`, and then frozen by a change of its class.
+`FastTransaction._decode`, `row` is the history's row for one leg. A single leg has the id of its transaction, and
+several have ids such as "order-7#2" (K23 in docs/reference/rules.md). For speed, such a row is filled in as an
+`unfrozen_transfer`, and then frozen by a change of its class.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

@@ -5,7 +5,7 @@
 - `FastTransfer` is a shortcut that saves CPU time for a request with a single transfer.
 
 A response (`TransfersDone`) does not repeat the transfers. It has one outcome byte for each, and `details` only for
-some, such as retries. The *texts* of a transfer are its optional strings: memo, reference, reverses and currency.
+some, such as retries. TRANSFER_TEXTS names the optional strings of a transfer: memo, reference, reverses and currency.
 """
 
 from collections.abc import Callable, Sequence

@@ -1,7 +1,6 @@
 """Make the calls of an async client with the tasks, streams and timers of an event loop.
 
-The *core* (core/client.py) is the client's state machine, which does no I/O. It decides what to send, and when to
-retry. This driver does the I/O for the core, on trio or asyncio.
+This driver does the I/O for the core (core/client.py), on trio or asyncio.
 
 Each connection has one task that owns it and one that writes. One more task handles all timers of the client, and is
 the parent of the others. These tasks mostly sleep, because an answer wakes only its caller (loop_adapters.py). A call

@@ -1,8 +1,8 @@
 """Do the socket I/O of a blocking client, for one call at a time.
 
-The *core* (core/client.py) is the client's state machine, which does no I/O. On the *fast path*, this module sends a
-call and reads its response without the core. If anything else happens, it *hands the call over* to the core. An *inbox*
-is a direct channel to a node in the same process, which the fast path prefers to the socket.
+On the *fast path*, this module sends a call and reads its response without the core (core/client.py). If anything else
+happens, it *hands the call over* to the core. An *inbox* is a direct channel to a node in the same process, which the
+fast path prefers to the socket.
 
 Only the wait for the poller blocks, and it ends when the core's next timer is due. So the timeout of a call also covers
 looking up a name and trying several addresses. If an address does not complete the handshake, the next connection goes

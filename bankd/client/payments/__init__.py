@@ -1,8 +1,7 @@
 """List and undo payments: the transactions of the history as a statement shows them (docs/guide/history.md).
 
-A node lists *rows*: single transfers, legs, and the headers of transactions. The client assembles them into *lines*,
-each of which is a `Payment`. The *texts* of a row are its memo, reference and labels. The *original* of a refund is the
-payment that it pays back. A *tenant* is a caller that may read only the accounts with certain prefixes.
+A node lists rows, and the client assembles them into lines, each of which is a `Payment`. In a search by text, a
+*match* is a row that has the text. A *hint* is a condition that the node gets only so that it can leave out rows.
 
 | module | its job |
 |---|---|

@@ -1,8 +1,8 @@
 """Say where a list of payments continues, and convert that from and to a page token.
 
-`list_payments` builds its payments from the *rows* of the history, which a node lists in pages of its own. One row may
-lead to several payments, called its *lines*. So a position has three levels: the node's page token, a row in that page,
-and a line of that row.
+`list_payments` builds its payments from the rows of the history, which a node lists in pages of its own. One row may
+lead to several lines. So a position has three levels: the node's page token, a row in that page, and a line of that
+row.
 
 Page tokens end up in bookmarked URLs, so they must stay valid across releases. Never renumber a `Stage`, or change the
 conditions with which it lists rows.

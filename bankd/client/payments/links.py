@@ -1,14 +1,10 @@
 """Decide which texts a payment displays, and which texts a search matches it by. This module does no I/O.
 
-The texts are the memo, the reference and the labels. A capture often has none, because the merchant's name is on its
-hold. A refund often has none, because the order's number is on the original payment. So both inherit texts.
+A capture often has no texts of its own, because the merchant's name is on its hold. A refund often has none, because
+the order's number is on the original payment. So both inherit texts.
 
-One transaction may pay a thousand people, and none of them may see another's memo. So texts are inherited leg by leg.
-
-A *row* is one record of the ledger's history: a transfer, a leg of any kind, or the header of a transaction with
-several legs. `Transfer` represents all of these. A *line* is a `Payment`: a transaction as `list_payments` shows it,
-with one amount and one state. A `Party` is the accounts for which a line is made. The *original* of a refund is the
-payment that it pays back. A transaction's *purchase* is its captures and their holds, if they all belong to one order.
+One transaction may pay a thousand people, and none of them may see another's memo. So texts are inherited leg by leg. A
+transaction's *purchase* is its captures and their holds, if they all belong to one order.
 """
 
 from collections import defaultdict

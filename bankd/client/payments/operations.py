@@ -3,9 +3,6 @@
 `BankClient` uses these coroutines as its methods, and `SyncBankClient` wraps them in blocking methods. So `self` is
 either client. The methods import most modules of this package only when they are called, so that other applications
 start faster.
-
-A *line* is a `Payment`: a transaction as `list_payments` shows it, with one amount and one state. A *tenant* is a
-caller that may read only the accounts with certain prefixes.
 """
 
 from collections.abc import AsyncIterator, Callable, Mapping

@@ -3,11 +3,6 @@
 For example, a listing returns one leg of a refund. To show it, we also need the other legs of the refund, and the
 refunded payment, whose reference it inherits.
 
-A *row* is one record of the ledger's history: a transfer, a leg of any kind, or the header of a transaction with
-several legs. `Transfer` represents all of these. A *line* is a `Payment`: a transaction as `list_payments` shows it,
-with one amount and one state. Its *texts* are the memo, the reference and the labels. A *tenant* is a caller that may
-read only the accounts with certain prefixes.
-
 A listed row has only part of what its line shows. `read` fetches the rest in seven steps. Each step needs ids from the
 results of earlier steps, so their order is fixed:
 
@@ -24,9 +19,9 @@ results of earlier steps, so their order is fixed:
 A step makes no call if it has nothing new to ask for. The given rows may already name holds and refunded legs, and
 step 1 fetches those right away instead of leaving them to step 2. So a page of plain payments takes one call.
 
-Steps 1 to 6 lead to earlier rows, or to the rows of a hold. A search by text must also go forward, from a match to
-the captures and refunds that inherit its text. `read_with_follow_ups` reads these *follow-ups* in the same steps.
-They include *late captures*, which named a hold after it had ended, and are not among its rows (late_captures.py).
+Steps 1 to 6 lead to earlier rows, or to the rows of a hold. A search by text must also go forward, from a match to the
+captures and refunds that inherit its text. `read_with_follow_ups` reads these *follow-ups* in the same steps. They
+include late captures, which are not among the rows of their hold (late_captures.py).
 
 The methods that make lines read nothing. Call `read` first, or a line silently lacks legs and texts.
 """

@@ -1,8 +1,5 @@
 """Define the results and the conditions of `list_payments`, `iter_payments` and `get_payment`.
 
-A `Payment` is also called a *line*, because it sums up a transaction as one line of a list. Its *texts* are the memo,
-the reference and the labels. A *tenant* is a caller that may read only the accounts with certain prefixes.
-
 Amounts are ints of minor units, and fields that end in `_ns` are nanoseconds since 1970 UTC. `index` is the index in
 the Raft log that a result reflects. client/results.py has the other conventions.
 """

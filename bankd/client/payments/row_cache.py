@@ -1,8 +1,4 @@
-"""Fetch rows and holds by id in batches, and cache them.
-
-`PaymentReader` builds on this cache. A *row* is one record of the ledger's history: a transfer, a leg of any kind, or
-the header of a transaction with several legs. `Transfer` represents all of these. A *tenant* is a caller that may read
-only the accounts with certain prefixes.
+"""Fetch rows and holds by id in batches, and cache them. `PaymentReader` builds on this cache.
 
 One call per payment would take many times as long as listing the rows. So a single `GetRows` call asks for many, and
 tells the node which rows the client already has. Nodes of version 0.4.0 or older lack `GetRows`, and get one call per

@@ -1,23 +1,20 @@
 """List the candidate rows for a selection of payments, by a scan, by jumps between open holds, or by a text search.
 
-search.py turns these rows into the payments of `list_payments`. A *row* is one record of the ledger's history: a
-transfer, a leg of any kind, or the header of a transaction with several legs. `Transfer` represents all of these. The
-*texts* are the memo, the reference and the labels. Only the most selective one, `texts.rarest`, is sent to the node.
-An *undo* lists payments in order to refund them. The names in capitals below are members of `Stage`.
+search.py turns these rows into the payments of `list_payments`. Of the texts that are searched for, only the most
+selective one, `texts.rarest`, is sent to the node. The names in capitals below are members of `Stage`.
 
-A *scan* (SCAN) lists the rows of the account, the prefix or the bank, and the client compares the texts. The node
-cannot do that, because the text may be on a header, on the leg of another account, on a hold, or on a refunded payment.
-A scan has three variants:
+A scan (SCAN) lists the rows of the account, the prefix or the bank, and the client compares the texts. The node cannot
+do that, because the text may be on a header, on the leg of another account, on a hold, or on a refunded payment. A scan
+has three variants:
 
 - For held payments, it jumps from one open hold to the next (OPEN_HOLDS).
 - For captures with a given `leg_amount`, it also lists transfers, because a transfer in the capture's transaction may
   have that amount (SCAN_WITH_TRANSFERS).
-- For an amount or for refunded payments, it gives the node *hints*, with which the node leaves out most other rows. The
-  code calls this prefiltering *sifting*.
+- For an amount or for refunded payments, it gives the node hints, which rule out most other rows. The code calls this
+  prefiltering *sifting*.
 
 A *search by text* (BY_TEXT) asks the node for the rows of the whole bank that have the text, whatever their kind. The
-client then follows each such *match* to its captures and refunds. This is much faster than a scan, but gives no
-balances.
+client then follows each such match to its captures and refunds. This is much faster than a scan, but gives no balances.
 
 With `since`, a capture or a refund in the period may match only through a row before the period. For example, a search
 of June for "order-7" must find the June capture of a hold that got this reference in May. Either of two lists leads
@@ -30,10 +27,10 @@ Each can have millions of rows while the other has none. So after BY_TEXT the cl
 each in turn (MEASURE_EARLIER, MEASURE_PERIOD), and uses the list that ends first. The cost is then bounded by the size
 of the period, however old the bank is.
 
-A *tenant*, a caller that may read only the accounts with certain prefixes, may not search the whole bank (K49 in
-docs/reference/rules.md). A search of its prefix misses the headers of transactions, which name no account. So a tenant
-can search only for labels, which each leg inherits from its header (BY_LABELS_IN_PREFIX). The prefix must also cover
-all of the tenant's accounts, or a matching hold could be outside it. Otherwise the prefix is scanned.
+A tenant may not search the whole bank (K49 in docs/reference/rules.md). A search of its prefix misses the headers of
+transactions, which name no account. So a tenant can search only for labels, which each leg inherits from its header
+(BY_LABELS_IN_PREFIX). The prefix must also cover all of the tenant's accounts, or a matching hold could be outside it.
+Otherwise the prefix is scanned.
 """
 
 from collections.abc import Sequence

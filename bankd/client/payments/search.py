@@ -1,13 +1,12 @@
 """Fill the pages of `list_payments`, and find the payments for `plan_undo`.
 
-A node lists only *rows*, the records of the ledger's history: transfers, legs, and the headers of transactions.
-`Transfer` represents all of these. This module takes each listed row (row_source.py) as a candidate, reads its whole
-transaction, and turns that into *lines*: `Payment` objects, each with one amount and one state. It keeps the lines that
-meet the caller's conditions. Some conditions are also sent to the node as *hints*, so that it can leave out rows.
+A node lists only rows. This module takes each listed row (row_source.py) as a candidate, reads its whole transaction,
+and turns that into lines. It keeps the lines that meet the caller's conditions. Some conditions are also sent to the
+node as hints.
 
-In a search by text, a *match* is a row that has the text. Several matches may lead to the same payment: its own rows,
-its holds, and the payments that it refunded. The first of these is the payment's *lead*. A payment is listed only when
-the search reaches its lead, so that it comes exactly once.
+In a search by text, several matches may lead to the same payment: its own rows, its holds, and the payments that it
+refunded. The first of these is the payment's *lead*. A payment is listed only when the search reaches its lead, so that
+it comes exactly once.
 """
 
 from collections.abc import Callable, Iterator, Sequence

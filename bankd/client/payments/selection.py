@@ -3,10 +3,7 @@
 For example, a search for the reference "order-7" finds the hold with that reference, but also its capture, and a refund
 of that capture.
 
-A *row* is one record of the ledger's history: a transfer, a leg of any kind, or the header of a transaction with
-several legs. `Transfer` represents all of these. A *line* is a `Payment`: a transaction as `list_payments` shows it,
-with one amount and one state. Its *texts* are the memo, the reference and the labels. A capture inherits the texts of
-its hold, and a refund those of its *original*, the refunded payment.
+A capture inherits the texts of its hold, and a refund those of its original.
 
 Nodes select rows, and know neither the total nor the present state of a payment. So a selection has three steps, from
 the cheapest to the most expensive:

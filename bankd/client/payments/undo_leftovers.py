@@ -1,14 +1,14 @@
 """Find what an undo leaves uncorrected, so that its plan and its result can report it.
 
-An *undo* (undo.py) reverses all payments that match some conditions, such as a reference and a period. It can leave
+An undo (undo.py) reverses all payments that match some conditions, such as a reference and a period. It can leave
 behind:
 
 - months whose totals stay changed, because a payment and an earlier refund of it are booked in different months;
 - captures and settlements that belong to a matching hold, but do not match themselves;
 - captures that were made between the plan and its execution.
 
-A *charge* is a leg that moved money and is not a refund. A *late capture* came after its hold had ended, and has the
-hold's id in `named_hold`. `reader.lines(row)[0]` is the `Payment` that a row of the history belongs to.
+A late capture (late_captures.py) has its hold's id in `named_hold`. `reader.lines(row)[0]` is the `Payment` that a row
+of the history belongs to.
 """
 
 from collections.abc import Container, Iterable, Mapping, Sequence

@@ -2,10 +2,6 @@
 
 `BankClient` uses these coroutines as its methods, and `SyncBankClient` wraps them in blocking methods. So `self` is
 either client. requests.py reads the original payment, and works out the legs of the refund.
-
-A *line* is a `Payment`: a transaction as `list_payments` shows it, with one amount and one state. In the list of an
-account or a prefix, a line may show only a *part* of its transaction. A *waterfall* is a payment that fills several
-targets in order. A *tenant* is a caller that may read only the accounts with certain prefixes.
 """
 
 from collections.abc import Mapping

@@ -2,8 +2,6 @@
 
 The method builds the same request as the real refund (requests.py), sends it as a dry run, and adds up the legs for
 each account. Both the async and the blocking client use this coroutine (client/operations.py).
-
-A *tenant* is a caller that may read only the accounts with certain prefixes.
 """
 
 from collections.abc import Mapping

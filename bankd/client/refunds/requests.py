@@ -7,8 +7,7 @@ the pure rules in rules/refunds/. There, a `Refund` has the caller's arguments, 
 the first try, although less is left to refund by then. So the functions also read `sent`, the transaction that is
 already recorded under `tx_id` (None if there is none), and copy its amounts.
 
-`left_s` returns the seconds until the call's timeout. A *tenant* is a caller that may read only the accounts with
-certain prefixes.
+`left_s` returns the seconds until the call's timeout.
 """
 
 from collections.abc import Callable, Mapping

@@ -1,8 +1,7 @@
 """Build the legs that settle a reservation with `beyond_hold`. This module does no I/O.
 
-A *reservation* is a transaction with one hold for each of several source accounts. `settle` charges it, and with
-`beyond_hold` may charge more than is held. `force` lets the last source go into debt. A *row* is a leg as the ledger
-has recorded it. A *tenant* is a caller that may read only the accounts with certain prefixes.
+`settle` charges a reservation, and with `beyond_hold` may charge more than is held. `force` lets the last source go
+into debt.
 
 The holds pay first. The part of the amount that they do not cover is the *excess*: if 50 are held and 60 are charged,
 it is 10. A source pays its `part` from its hold, and its `share` of the excess. That is collected in one of two ways:

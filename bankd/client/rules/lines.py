@@ -1,13 +1,10 @@
-"""Summarize a transaction as *lines*: the `Payment` objects that `list_payments` returns.
+"""Summarize a transaction as lines: the `Payment` objects that `list_payments` returns.
 
 A line has an amount, a state and a counterparty, as seen by one `Party`. Suppose that Ann pays a shop 100, and the shop
 pays a fee of 3 out of it. Ann's line then has the amount -100, and the shop's line 97. This module does no I/O.
 
-- A *party* is one account, all accounts with a prefix, or the whole bank.
-- A *charge* is a leg that moved money and is not a refund.
-- The *texts* of a line are its memo, reference and labels.
-- `add_up` returns a `Sum` for each currency, with what each account paid and got. `figure` is the amount of one leg,
-  whether it moved or reserved that amount (totals.py).
+`add_up` returns a `Sum` for each currency, with what each account paid and got. `figure` is the amount of one leg,
+whether it moved or reserved that amount (totals.py).
 """
 
 from collections.abc import Callable, Mapping, Sequence

@@ -1,7 +1,7 @@
-"""View a transaction from the side of a *party*: one account, all accounts with a prefix, or the whole bank.
+"""View a transaction from the side of a party, such as one account.
 
-The party's *line* is the `Payment` that `list_payments` shows it. This module decides which legs belong to that line,
-and whether the line represents the whole transaction. It does no I/O.
+This module decides which legs belong to the line that `list_payments` shows the party, and whether the line represents
+the whole transaction. It does no I/O.
 """
 
 from collections.abc import Iterable, Sequence

@@ -1,6 +1,6 @@
 """Derive the ids of the extra writes that a repair of the transactional outbox (`bankd.sql`) makes.
 
-A restore from a backup can lose the latest writes. The *repair* sends them again from the application's database, and
+A restore from a backup can lose the latest writes. The repair sends them again from the application's database, and
 adds some writes of its own. Their ids are deterministic, so a repeated repair is idempotent. Existing ledgers contain
 these ids, so the formats must never change.
 """

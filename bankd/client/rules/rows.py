@@ -1,12 +1,7 @@
 """Provide small pure helpers that interpret the rows of the history, and that add up the balances of accounts.
 
-A *row* is one record of the ledger's history: a transfer, a leg of any kind, or the header of a transaction with
-several legs. `Transfer` represents all of these. In a transaction with several legs, `row.leg` is the leg's number from
-1 on, and `row.legs` is their count. Otherwise both are 0.
-
-A *waterfall* is a run of legs that fills several targets in order, each up to its ceiling. A *tenant* is a caller that
-may read only the accounts with certain prefixes. An *outbox repair* (`bankd.sql`) replays the writes that a restore
-from a backup has lost.
+In a transaction with several legs, `row.leg` is the leg's number from 1 on, and `row.legs` is their count. Otherwise
+both are 0.
 
 See docs/reference/rules.md for K23 and K49.
 """

@@ -1,8 +1,8 @@
 """Make the legs that end the holds of a reservation, and recognize a settlement that is recorded already.
 
-A *reservation* is the transaction that `reserve` makes, with one hold for each source account. Its *settlement* is the
-transaction that `settle` makes, with one capture or release for each hold. Here a hold is given as the recorded leg
-that placed it: a `Transfer` whose `tx_id` is the hold's id, and whose `held` is the reserved amount.
+`reserve` places one hold for each source account, and `settle` ends each with a capture or a release. Here a hold is
+given as the recorded leg that placed it: a `Transfer` whose `tx_id` is the hold's id, and whose `held` is the reserved
+amount.
 """
 
 from bankd.client import legs

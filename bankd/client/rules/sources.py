@@ -6,8 +6,8 @@ first.
 The ledger never searches for accounts: the client lists them, and names each source in a leg. The list may be out of
 date when the legs arrive. That is safe, because the ledger decides what each source gives.
 
-The functions that begin with `note_` add details to the error of a refused payment. The *outbox* is the transactional
-outbox of `bankd.sql`.
+The functions that begin with `note_` add details to the error of a refused payment. The outbox that the comments
+mention is that of `bankd.sql`.
 """
 
 from collections.abc import Sequence

@@ -1,7 +1,7 @@
 """Add up the legs of a payment by currency and account, for lists of payments and for refunds.
 
-`Transfer` represents a recorded leg of any kind, also called a *row*. Every sum comes only from the legs that the node
-has shown to the caller. So a caller that may read only some accounts learns nothing about the other legs.
+Every sum comes only from the legs that the node has shown to the caller. So a caller that may read only some accounts
+learns nothing about the other legs.
 """
 
 from collections.abc import Callable, Iterable, Sequence

@@ -4,12 +4,8 @@ These details are which account or limit caused the refusal, which currency the 
 waterfall would have taken, and how far a source was below its floor. The client reads the accounts to find them. This
 is best effort: if a read fails, the error stays as it is. Rule K65 in docs/reference/rules.md lists the figures.
 
-`explain` is the entry point, and `done` is always the result of the refused write. A *row* is a leg as the ledger has
-recorded it. The *shortfall* is how much more the source would have needed.
-
-A *chain* is a run of legs that share one amount: each leg with `continues` covers what the legs before it have left. A
-chain either takes from several sources, or is a *waterfall*, which fills several targets up to their ceilings
-(`to_ceiling`).
+`explain` is the entry point, and `done` is always the result of the refused write. The *shortfall* is how much more the
+source would have needed.
 """
 
 from collections import Counter

@@ -1,7 +1,7 @@
 """Reconstruct the state that accounts had when a leg was refused.
 
-explanations.py uses this state to add details to the error. The *refused chain* is the refused leg, together with any
-neighbouring legs that share one amount with it, as in a payment from several sources.
+explanations.py uses this state to add details to the error. The *refused chain* is the chain of the refused leg, or
+that leg alone if it is in no chain.
 
 The reads use the caller's own permissions, so the caller learns nothing that it could not read itself. The bank keeps
 no past settings or holds. If those have changed since the refusal, the past state is unknown, and the methods return

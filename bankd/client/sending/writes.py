@@ -1,11 +1,11 @@
 """Hand writes to the driver. Every write to the ledger passes through here, except those of client/fast_path.py.
 
-The *driver* does the I/O and the retries. This module adds two steps around it:
+The driver does the I/O and the retries. This module adds two steps around it:
 
 - Before sending, it refuses a new write that contains the client's own access token, because the history would keep
   that secret forever (own_token.py). The retry of a write that is already recorded may pass.
-- After the refusal of a single transfer or transaction (a *row*), it adds details to the error (explanations.py).
-  It skips this step for a row that contains the token.
+- After the refusal of a single transfer or transaction, it adds details to the error (explanations.py). It skips this
+  step for a write that contains the token.
 """
 
 from collections.abc import Container, Iterable, Iterator, Sequence

@@ -1,12 +1,8 @@
 """Explain to a person why the ledger refused a transfer or a leg, in the same words for bankctl and the web console.
 
 `Wording.cause` is the entry point, and returns a text such as "bob had room for 3.00 below its ceiling". A refusal
-stays recorded, so the text is in the past tense. `done` is always the refused *row*: the transfer or leg as the history
-records it. This module does no I/O: callers read the accounts or the hold, and pass them as the `Background`.
-
-A *chain* is a run of legs that share one amount: each leg with `continues` covers what the legs before it have left. A
-chain either takes from several sources, or is a *waterfall*, which fills several targets up to their ceilings
-(`to_ceiling`). A *tenant* is a caller that may read only the accounts with certain prefixes.
+stays recorded, so the text is in the past tense. `done` is always the refused row. This module does no I/O: callers
+read the accounts or the hold, and pass them as the `Background`.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence

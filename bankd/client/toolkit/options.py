@@ -1,7 +1,6 @@
 """Check the options of a client, and read them from a URL such as bank://host:port,host:port/cluster?timeout=2s.
 
-This module also has the protocols through which a client reaches an *embedded* bank, whose node runs inside the
-application (`bankd.embedded`).
+This module also has the protocols through which a client reaches an embedded bank (`bankd.embedded`).
 """
 
 import re

@@ -6,7 +6,7 @@ case, and waives the shop's fee in the second, but the rows are the same. So a `
 if the reversal has this label. The label names no account, because both sides of a leg can read it.
 
 refunds/requests.py adds the label with `is_wanted` and `added_to`. payments/reader.py reads it with `legs_in_doubt` and
-`paid_to_payers`. A *tenant* is a caller that may read only the accounts with certain prefixes.
+`paid_to_payers`.
 """
 
 from collections.abc import Iterable, Mapping, Sequence

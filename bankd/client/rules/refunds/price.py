@@ -12,7 +12,7 @@ leave the top-up alone. There are three kinds of legs to the payer:
 Legs of the last two kinds are called *incomes*. This module does no I/O.
 
 selection.py uses these functions for `reverse_transaction(payer=...)`. `payers` are the accounts that `payer` names,
-and `charges` are the legs of the original that moved money and are not refunds.
+and `charges` are those of the original.
 """
 
 from collections import Counter

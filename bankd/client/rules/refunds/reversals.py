@@ -12,9 +12,8 @@ The client also splits an amount among the legs of a transaction: last first, or
 records only the resulting legs, not the arguments of the refund. So a call counts as a retry if the recorded legs
 reverse only legs that the call selects, and give the payers exactly the call's amount.
 
-A `Refund` has the caller's arguments, and a `Part` the legs of the original that they select (selection.py). A
-*reservation* is a transaction with a hold for each of several sources, and its *settlement* captures these holds. The
-*excess* is what a settlement charges on top of the holds.
+A `Refund` has the caller's arguments, and a `Part` the legs of the original that they select (selection.py).
+rules/excess.py explains the excess of a settlement.
 """
 
 from collections import Counter

@@ -1,14 +1,12 @@
 """Check the arguments of a refund, and select the legs that they name. This module does no I/O.
 
-`Refund` has the arguments of `reverse_transaction`. `select` applies them to the *original*, the transaction that is
-refunded, and returns a `Part`. reversals.py then works out the amount of each leg. For example, if a cart has paid two
-sellers, `account="seller1"` selects only the legs from or to the first.
+`Refund` has the arguments of `reverse_transaction`. `select` applies them to the original, and returns a `Part`.
+reversals.py then works out the amount of each leg. For example, if a cart has paid two sellers, `account="seller1"`
+selects only the legs from or to the first.
 
-- A `Party` is one account, all accounts with a prefix, or the whole bank. A party *stands for* the whole payment if
-  it takes part in every leg that moved money, or if it includes all accounts that paid more than they got.
-- An *income* is money that the payer received in the original from others, such as a top-up (price.py). An income is
-  not part of the payer's *price*, and is not reversed.
-- A *waterfall* is a payment that fills several targets in order.
+A party *stands for* the whole payment if it takes part in every leg that moved money, or if it includes all accounts
+that paid more than they got. A payer's incomes, such as a top-up, are not part of its price, and are not reversed
+(price.py).
 """
 
 from collections.abc import Sequence
