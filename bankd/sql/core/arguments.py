@@ -1,7 +1,6 @@
 """Validate the arguments that an application passes to the outbox, before any of them reaches the database.
 
-An *entry* is one payment in the outbox. Entries that share a *key* are sent in order. An entry's *data* is stored as
-JSON, and passed to the application's handler with the outcome.
+An entry's *data* is stored as JSON, and passed to the application's handler with the outcome.
 """
 
 from collections.abc import Collection

@@ -1,7 +1,6 @@
 """Give the async and the blocking client one async interface.
 
-The *outbox* sends the payments that an application has stored in its SQL database, and the *mirror* copies the bank's
-balances into that database. Both reach the bank only through `Bank`, so their logic is written once, as coroutines.
+The outbox and the mirror reach the bank only through `Bank`, so their logic is written once, as coroutines.
 
 `Bank` calls only the clients' public methods, so that a wrapper, a subclass or a mock of a client sees every call.
 """

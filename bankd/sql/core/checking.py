@@ -1,8 +1,8 @@
 """Find the payments that only the database has, and those that only the bank has.
 
-This implements `Outbox.check`. The two stores differ after one of them is restored from a backup. An *entry* is the
-outbox's row for a payment (entries.py). `lost_ranges` finds the paid entries that the bank lacks. `scan_bank` reads the
-bank's history for payments that lack an entry. Its `prefix` limits it to a tenant's accounts, and "" means all.
+This implements `Outbox.check`. The two stores differ after one of them is restored from a backup. `lost_ranges` finds
+the paid entries that the bank lacks. `scan_bank` reads the bank's history for payments that lack an entry. Its `prefix`
+limits it to a tenant's accounts, and "" means all.
 
 Concurrent senders cause no false alarm. An entry is committed before it is sent, so the bank never has a payment whose
 entry is yet to be written. And an entry is recorded as done after it is paid, so a linearizable read must find its

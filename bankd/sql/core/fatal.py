@@ -1,7 +1,7 @@
 """Keep a handler that ends its process from stopping all other background payments.
 
-A *handler* is the application's callback for the outcome of an *entry*, a payment in the outbox. If it calls
-`sys.exit`, crashes, or is killed for its memory, the entry stays pending, and the next worker would try it first again.
+If a handler calls `sys.exit`, crashes, or is killed for its memory, its entry stays pending, and the next worker would
+try that entry first again.
 
 Such a death leaves one trace: the entry is pending, although the bank has decided it. A starting worker *suspects* each
 such entry, and its first step goes over the pending entries in three passes, from the safest to the riskiest:

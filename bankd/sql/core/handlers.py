@@ -1,8 +1,7 @@
 """Keep the handlers of an outbox, and give ids to the entries that they add.
 
-A *handler* is the application's callback for the outcome of an *entry*, a payment in the outbox. It may add further
-entries, its *follow-ups*. After a restore of the database, a handler runs again. Its follow-ups must then get the same
-ids, or they are paid twice. So their default id is derived from the handled one, as in "order-7:on_done".
+After a restore of the database, a handler runs again. Its follow-ups must then get the same ids, or they are paid
+twice. So their default id is derived from the handled one, as in "order-7:on_done".
 """
 
 import hashlib

@@ -1,8 +1,7 @@
 """Lock the keys of `begin`, at a moment when none of their entries is pending.
 
-`with outbox.begin(key)` opens a database transaction that has a *key*, such as the id of an item, to itself. The body
-of that statement is the *block*. An *entry* is a payment in the outbox. It is pending until it is *finished*: sent to
-the bank, and recorded together with the changes of its *handler*, the application's callback.
+`with outbox.begin(key)` opens a database transaction that has the key to itself, and runs the application's block in
+it.
 
 **Safety.** A block runs only in a transaction that has locked its keys, has found no pending entry of them, and has
 done nothing else. So each earlier handler has committed, and every session of the application sees its changes.

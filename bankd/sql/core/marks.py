@@ -1,13 +1,12 @@
 """Stop senders from sending an entry until a repair has decided what to do with it.
 
-An *entry* is a payment in the outbox, and its *handler* is the application's callback for the outcome. A *repair*
-reconciles the database with the bank after a restore (repair/). It must run handlers in the bank's order, and ask the
-operator before it pays anything that may have been paid already.
+A repair (repair/) must run handlers in the bank's order, and ask the operator before it pays anything that may have
+been paid already.
 
 A *mark* is a row of `bankd_checkpoints`, so it needs no migration. Older releases ignore it. An entry with any mark but
 APPROVED is *in question*. A mark stops senders only while its entry is pending, but stays until a repair succeeds. If
-the handler of a marked entry adds entries (*follow-ups*), they are marked in the same transaction, so no sender ever
-sees them unmarked. A second row names the entry that has added such a follow-up, for the repair's list (reviews.py).
+the handler of a marked entry adds follow-ups, they are marked in the same transaction, so no sender ever sees them
+unmarked. A second row names the entry that has added such a follow-up, for the repair's list (reviews.py).
 """
 
 from collections.abc import Collection

@@ -1,7 +1,6 @@
 """Choose which pending entry goes next.
 
-An *entry* is a payment in the outbox. Entries that share a *key* form a queue. A *handler* is the application's
-callback for an entry's outcome, and the entry stays pending while its handler fails. A sender calls `next_to_send`
+Entries that share a key form a queue. An entry stays pending while its handler fails. A sender calls `next_to_send`
 until its own entry has ended.
 
 An entry waits for two kinds of entries:

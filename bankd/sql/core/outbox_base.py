@@ -1,9 +1,4 @@
-"""The base class of every outbox: its state, and the registration of handlers. outbox.py has the calls that do I/O.
-
-An *entry* is a payment that the application has stored in its database, to be sent to the bank. A *handler* is the
-application's callback for the outcome. Entries that share a *key* are sent in order. A *block* is the body of `with
-outbox.begin(key)`: a transaction that holds the locks of its keys.
-"""
+"""The base class of every outbox: its state, and the registration of handlers. outbox.py has the calls that do I/O."""
 
 import threading
 from collections.abc import AsyncIterator, Callable, Sequence

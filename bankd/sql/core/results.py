@@ -1,8 +1,8 @@
 """Define the results of a check and of a repair, and the outbox's own errors.
 
-`Outbox.check` compares the SQL database with the bank, and `Outbox.repair` reconciles them after a restore. An *entry*
-is a payment in the outbox, and its *handler* is the application's callback for the outcome. The application registers
-the handler for a successful payment with `on_done`, and selects it for an entry with the argument `then` of `add`.
+`Outbox.check` compares the SQL database with the bank, and `Outbox.repair` reconciles them after a restore. The
+application registers the handler for a successful payment with `on_done`, and selects it for an entry with the argument
+`then` of `add`.
 """
 
 from collections import Counter

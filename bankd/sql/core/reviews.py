@@ -1,9 +1,8 @@
 """Remember each order whose handlers may decide differently than they did before a restore of the database.
 
-An *order* is a payment with a *handler*, the application's callback for its outcome. A *follow-up* is a payment that a
-handler adds. A restored database runs handlers again. With the same input, they make the same changes and add the same
-follow-ups. The outbox cannot know what a handler makes of another input, but it sees each `Cause` of one when it
-records the payment. It then writes a *review*, and the next repair lists the order for a person (repair/listing.py).
+A restored database runs handlers again. With the same input, they make the same changes and add the same follow-ups.
+The outbox cannot know what a handler makes of another input, but it sees each `Cause` of one when it records the
+payment. It then writes a *review*, and the next repair lists the order for a person (repair/listing.py).
 
 A review is a row of `bankd_checkpoints` that commits with the outcome. So it does not matter whether a repair, a
 worker, a retry or `adopt` has recorded the payment. Older releases ignore the row. A sender cannot tell whether a

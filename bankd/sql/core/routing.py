@@ -1,9 +1,9 @@
 """Decide which database serves a read in an outbox transaction, if the application's router picks another one.
 
-Application code runs in such a transaction as a *block*, the body of `with outbox.begin()`, or as a *handler*, the
-callback for a payment's outcome. Its reads must not go to a replica. A replica may lack what the previous handler has
-committed, so a block would pay the old owner of an item. But reads of an unrelated second database must keep their
-route, because the outbox's database lacks those rows. The two cases can look exactly alike.
+Application code runs in such a transaction as a `begin` block or as a handler. Its reads must not go to a replica. A
+replica may lack what the previous handler has committed, so a block would pay the old owner of an item. But reads of an
+unrelated second database must keep their route, because the outbox's database lacks those rows. The two cases can look
+exactly alike.
 
 With `replicas=`, the application says which is which. Without it, a read goes to the outbox's database if a write of
 its model would go there, and its tables exist there. Three kinds of reads keep their route all the same:

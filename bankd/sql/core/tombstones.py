@@ -1,15 +1,13 @@
 """Use up the id of an entry that ends without a payment.
 
-Suppose that a payment in the outbox (an *entry*) is cancelled. The bank has never seen its id, so a slow sender, or a
-database that has lost the outcome, could still pay it. So a sender first records a *tombstone* under the id: a
-transaction with one check, which always fails. The tombstone carries the error, so every later sender records the same
-outcome.
+Suppose that an entry is cancelled. The bank has never seen its id, so a slow sender, or a database that has lost the
+outcome, could still pay it. So a sender first records a *tombstone* under the id: a transaction with one check, which
+always fails. The tombstone carries the error, so every later sender records the same outcome.
 
-An entry has either legs, or a *call* (sql/calls.py) whose legs are computed when it is sent. A call whose legs cannot
-be computed gets a tombstone, too. Refused legs need none, because the bank records their refusal.
+A call (sql/calls.py) whose legs cannot be computed gets a tombstone, too. Refused legs need none, because the bank
+records their refusal.
 
-A `SendContext` has an entry, the entries ahead of it, and the outbox's last payment. A *tenant* is a caller that may
-use only some accounts, and perhaps only ids with a certain prefix.
+A `SendContext` has an entry, the entries ahead of it, and the outbox's last payment.
 """
 
 import json

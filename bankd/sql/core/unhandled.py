@@ -1,9 +1,8 @@
 """Find the recorded payments whose handler has not run.
 
-A *handler* is the application's callback that delivers what was paid for. A payment in the bank names its `on_done`
-handler in a label. After a restore of the database, `Outbox.adopt` or a changed `Outbox.add` can record the payment's
-*entry*, its row in the outbox, without that handler. The order is then paid but not delivered, so `Outbox.check` must
-keep listing it.
+A handler delivers what was paid for. A payment in the bank names its `on_done` handler in a label. After a restore of
+the database, `Outbox.adopt` or a changed `Outbox.add` can record the payment's entry without that handler. The order is
+then paid but not delivered, so `Outbox.check` must keep listing it.
 
 Comparing an entry with its payment shows whether the handler was skipped, but `check` cannot look up every entry in the
 bank. So an entry whose handler differs from the label is flagged as a *suspect*, by a row in `bankd_checkpoints`. Older

@@ -1,9 +1,6 @@
-"""The outbox's background worker: it sends the entries that were left pending, and regularly runs the *check*.
+"""The outbox's background worker: it sends the entries that were left pending, and regularly runs the check.
 
-This implements `Outbox.run` and `Outbox.flush`. An *entry* is a payment in the outbox. To *finish* it is to send it,
-and to record the outcome together with the changes of its *handler*, the application's callback. The entries that a
-handler adds are its *follow-ups*. Entries that share a *key* are finished in order. The check compares the database
-with the bank.
+This implements `Outbox.run` and `Outbox.flush`. The check compares the database with the bank.
 """
 
 import threading

@@ -1,9 +1,8 @@
 """Keep Django from reading the outbox's database through a replica, in a block of `begin` or in a handler.
 
-A *block* is the body of `with outbox.begin()`, and a *handler* is the application's callback for a payment's outcome.
-Both must see what earlier handlers have committed, which a lagging replica may lack. core/routing.py has the whole
-rule. Django has no public way to change the routing for a while, so the outbox puts a router of its own before those of
-the application.
+Blocks and handlers must see what earlier handlers have committed, which a lagging replica may lack. core/routing.py has
+the whole rule. Django has no public way to change the routing for a while, so the outbox puts a router of its own
+before those of the application.
 """
 
 import threading

@@ -1,10 +1,9 @@
 """Let an application's scoped session, such as `db.session` of Flask-SQLAlchemy, stand for a session of the outbox.
 
 The outbox never works in the web request's own session, where an added payment is visible before its commit. But
-application code also runs in the outbox's transactions: as a *block*, the body of `with outbox.begin()`, or as a
-*handler*, the callback for a payment's outcome. That code may use the scoped session, and its changes must commit with
-the outbox's transaction. So the scoped session resolves to the outbox's session for that time, and the request's
-session is *displaced*.
+application code also runs in the outbox's transactions: as a `begin` block or as a handler. That code may use the
+scoped session, and its changes must commit with the outbox's transaction. So the scoped session resolves to the
+outbox's session for that time, and the request's session is *displaced*.
 
 This file, pools.py and replicas.py have all patches to SQLAlchemy's objects.
 """

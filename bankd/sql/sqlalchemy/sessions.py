@@ -1,7 +1,6 @@
 """Run the transactions of the outbox and the mirror in SQLAlchemy's sessions, and refuse set-ups that cannot work.
 
-The two adapters here implement `Database` (sql/core/database.py), which documents their methods. A *handler* is the
-application's callback for a payment's outcome, and runs in the transaction that records that outcome.
+The two adapters here implement `Database` (sql/core/database.py), which documents their methods.
 """
 
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence

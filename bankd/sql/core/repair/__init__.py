@@ -1,7 +1,6 @@
 """Make the database and the bank agree after a restore of either, or of both.
 
-This implements `Outbox.repair`. The bank has *decided* an id once it has paid or refused it. A *handler* is the
-application's callback for that outcome. Each step has a module:
+This implements `Outbox.repair`. Each step has a module:
 
 1. `recording` finds the transactions that the bank has decided and the database has not recorded. It marks their ids
    (marks.py), so that no sender runs their handlers out of order.

@@ -1,8 +1,7 @@
 """Reproduce the original effect of lost payments on holds, although the payments are resent at a later time.
 
-A *lost* payment is an outbox entry that was paid, and that the bank lacks after a restore from a backup. A *pending*
-entry has no recorded outcome, so the old bank may or may not have paid it. replaying.py resends the lost payments, and
-asks `Expiries` what to do about their holds. A hold is *due* at its expiry time. There are two cases:
+replaying.py resends the lost payments, and asks `Expiries` what to do about their holds. The old bank may or may not
+have paid an entry that is still pending. For a hold, there are two cases:
 
 - The bank has lost the hold. Resending it starts a new lifetime. If the original lifetime is over, the repair inserts a
   `Release` among the resent payments, at the point where the hold had expired.

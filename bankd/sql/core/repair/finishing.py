@@ -1,15 +1,13 @@
-"""Deal with the entries that are still unresolved once both stores have the same payments.
+"""Deal with the entries that are still unresolved once the database and the bank have the same payments.
 
-This step of a repair follows the resending and the recording (repair/__init__.py). The *stores* are the SQL database
-and the bank. An *entry* is a payment in the outbox, and a *handler* is the application's callback for its outcome. A
-*mark* stores what the repair has decided about an entry (marks.py), and a *question* is for the operator.
+This step of a repair follows the resending and the recording (repair/__init__.py).
 
 A handler that the repair has run again may have added a payment that the bank lacks. Either that payment was not yet
 sent before the restore, or it was paid under another id, because a deploy has changed the id or the id is random. No
 rule tells the two cases apart, so the repair asks. The operator dismisses the entry, or approves it with `send_new`.
 
-The repair sends approved entries itself. An entry's *keys* make later payments with the same key wait for it, but
-these entries may have lost theirs. If they were left to the background worker, a new payment could overtake them.
+The repair sends approved entries itself. An entry's keys make later payments with the same key wait for it, but these
+entries may have lost theirs. If they were left to the background worker, a new payment could overtake them.
 """
 
 from typing import Any

@@ -1,8 +1,7 @@
 """List the orders that a person must check, because their handlers may have decided differently before the restore.
 
-This is the last step of a repair. An *order* is a payment with a *handler*, the application's callback for its outcome.
-The *reviews* (reviews.py) alone decide which orders are listed. This module has no rule that adds or drops one: it only
-looks up what helps the operator, such as the order's refunds.
+This is the last step of a repair. The reviews (reviews.py) alone decide which orders are listed. This module has no
+rule that adds or drops one: it only looks up what helps the operator, such as the order's refunds.
 """
 
 from collections.abc import Collection, Sequence

@@ -1,16 +1,14 @@
 """Record what the bank has decided and the database lacks, and run the handlers in the bank's order. This pays nothing.
 
 Suppose the database was restored to 09:00, and the bank paid an order at 09:05. If the order's outbox entry is pending
-again, the repair records the outcome, and runs the *handler*, which is the application's callback for it. If the entry
-is gone, the repair *adopts* the payment: it rebuilds the entry from the bank's record. Where it would have to guess, it
-raises a `Question` for the operator. repair/__init__.py has the other steps, such as the *replay* of payments that the
-bank has lost.
+again, the repair records the outcome, and runs the handler. If the entry is gone, the repair adopts the payment. Where
+it would have to guess, it raises a `Question` for the operator. repair/__init__.py has the other steps, such as the
+replay of payments that the bank has lost.
 
-The bank has *decided* an id once it has paid or refused it. A *tombstone* is a refused transaction that only uses up
-the id of an entry that ended unpaid. A payment is *overtaken* if the handler of a later payment has already run.
+A payment is *overtaken* if the handler of a later payment has already run.
 
-A *mark* keeps other processes from sending an entry during the repair (marks.py). It is DECIDED if the bank has decided
-a pending entry, LOST if the database had lost the entry, and ADDED if a handler has added it during the repair.
+A mark keeps other processes from sending an entry during the repair (marks.py). It is DECIDED if the bank has decided a
+pending entry, LOST if the database had lost the entry, and ADDED if a handler has added it during the repair.
 
 The application registers `on_done(name)` as the handler for a successful payment, and `on_lost(name)` to rebuild that
 handler's data if the entry is gone. In the bank, the payment's label `bankd.then` has the name.

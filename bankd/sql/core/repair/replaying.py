@@ -1,14 +1,13 @@
 """Resend the payments that a restored bank has lost, up to the first that would end differently.
 
-Suppose that the bank is restored to 09:00, and the outbox has payments that were made at 09:05. Their rows, called
-*entries*, are then *lost*, and must be paid again with the same amounts. resending.py searches for an order in which
-that works. This module adds expired holds (expiries.py), tenants, and the *plan* that `repair(dry_run=True)` returns.
+Suppose that the bank is restored to 09:00, and the outbox has payments that were made at 09:05. Their entries are then
+lost, and must be paid again with the same amounts. resending.py searches for an order in which each payment fits, which
+means that it ends as before. This module adds expired holds (expiries.py), tenants, and the *plan* that
+`repair(dry_run=True)` returns.
 
-A payment *differs* if the bank would now refuse it, or move other amounts, and otherwise it *fits*. An entry is
-*adapted* if its legs were rewritten because their hold has expired. A *pending* entry has no recorded outcome, but the
-old bank may have paid it, and a lost payment may need its money. An *erased* entry no longer has its request, for
-example after a prune. A `Question` stops the repair, and tells the operator what to decide. "Order" always means a
-sequence here.
+The old bank may have paid an entry that is still pending, and a lost payment may need its money. An *erased* entry no
+longer has its request, for example after a prune. expiries.py adapts the legs whose hold has expired. A `Question`
+stops the repair, and tells the operator what to decide. "Order" always means a sequence here.
 
 A resent hold gets a new lifetime. So if the original hold had expired, a `Release` is sent in place of that expiry.
 

@@ -1,7 +1,6 @@
 """Hold the arguments of one repair, and the steps that it has taken.
 
-A *repair* reconciles the SQL database with the bank after a restore. All modules of this package share one `Run`. Its
-steps become the report that the operator reads.
+All modules of this package share one `Run`. Its steps become the report that the operator reads.
 """
 
 from collections.abc import Collection, Iterable
