@@ -5,8 +5,8 @@ See docs/finance/books.md.
     balance_sheet(bank, "chart.toml", "2026-11").total("Assets")
 
 Each function takes a `SyncBankClient` or a `BankClient`. With a `BankClient`, await the result. The functions only read
-from the bank. The `chart` is a chart of accounts that the caller keeps (chart.py). It assigns each account to a
-*class*, such as "Income:Fees". The figures come from the client's `turnover`, which sums up a period for each class.
+from the bank. The `chart` is a chart of accounts that the caller keeps (chart.py). It assigns each account to a class,
+such as "Income:Fees". The figures come from the client's `turnover`, which sums up a period for each class.
 
 The folders `export/` and `seal/` serve the commands of `bankctl`, and are not public.
 """

@@ -1,7 +1,7 @@
 """Write a journal in the format of beancount, the plain-text accounting tool. `bankd.books.journal` returns it.
 
-Each *class* of the chart of accounts, such as "Income:Fees", becomes one beancount account. The input is a list of
-*parts*: one `Turnover` for each of several consecutive periods, with the balances and the daily changes of each class.
+Each class of the chart of accounts, such as "Income:Fees", becomes one beancount account. The input is one `Turnover`
+for each of several consecutive periods, with the balances and the daily changes of each class.
 
 Beancount counts a debit as positive and our ledger counts it as negative, so every sign is reversed. The journal has
 one entry for each day and currency. Its balance assertions come from the ledger's own balances, and not from these

@@ -1,8 +1,8 @@
 """Read the ledger's side of a reconciliation: the payments of one account, each as a `Booking` with its reference.
 
-reconciliation.py matches these bookings with the *file*, which is what a bank or a payment processor reports. A *row*
-here is one record of the ledger's history. `Books` reads the bookings of a period. `NearestBookings` searches the whole
-history for given references.
+reconciliation.py matches these bookings with the file of a bank or a payment processor. Rows here are those of the
+ledger's history, not of that file. `Books` reads the bookings of a period. `NearestBookings` searches the whole history
+for given references.
 """
 
 import time

@@ -3,9 +3,8 @@
 A chart is not stored in the bank, and selects accounts only by their ids. Labels can change, and the reports of a
 closed period must not change.
 
-A *class* is a line of the reports, such as "Income:Fees". The file lists the account patterns of each class, as in
-`"Income:Fees" = ["fees"]`. Most of this module validates that file, and finds the line number for an error message.
-`@opening` is the system account that pays the opening balances.
+The file lists the account patterns of each class, as in `"Income:Fees" = ["fees"]`. Most of this module validates that
+file, and finds the line number for an error message.
 """
 
 import json

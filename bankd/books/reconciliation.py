@@ -1,8 +1,7 @@
 """Read the payments of an account in a period, and compare them with the rows of a bank or a processor.
 
-This implements `bankd.books.reconcile`. The given rows are called the *file*, and the ledger's payments *bookings*. An
-*item* has the rows and bookings of one payment reference (matching.py). The period, and the month before and after it,
-are read at one log index.
+This implements `bankd.books.reconcile`. matching.py compares the given rows with the ledger's payments, and explains
+the terms file, booking and item. The period, and the month before and after it, are read at one log index.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator

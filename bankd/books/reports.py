@@ -1,8 +1,7 @@
 """Lay out a balance sheet or an income statement, with sections and subtotals as accountants expect them.
 
-A chart of accounts assigns each account to a *class*, such as "Income:Fees". The first word of a class is its
-*section*. reading.py fetches a `Turnover`, which has each class's balances and movements in a period. A *tenant* is a
-caller that may read only some accounts.
+The first word of a class, such as "Income" in "Income:Fees", is its *section*. reading.py fetches a `Turnover`, which
+has each class's balances and movements in a period.
 
 In the ledger a balance is what an account received less what it paid, so assets and expenses are below 0. These reports
 reverse the sign of both. This module reads nothing: it makes reports from a `Turnover`.

@@ -1,6 +1,7 @@
 """Read the history in its stored blocks, and export it to a folder of Parquet files (docs/finance/audit.md).
 
-The modules from `run` on need the extra `parquet`.
+An *opening* is the row that an export adds for an account's opening balance (history.py). The modules from `run` on
+need the extra `parquet`.
 
 | module | its job |
 |---|---|

@@ -1,8 +1,7 @@
 """Turn the columns of stored blocks (storage/history/columns.py) into Arrow arrays, without an object for each row.
 
-The Parquet export uses this module. A *block* stores up to 512 rows of the history, column by column. Most functions
-here take the same column of many blocks, and join it into one array. So the cost of a call into Arrow is shared by tens
-of thousands of rows.
+The Parquet export uses this module. Most functions here take the same column of many blocks, and join it into one
+array. So the cost of a call into Arrow is shared by tens of thousands of rows.
 """
 
 from collections.abc import Callable, Mapping, Sequence

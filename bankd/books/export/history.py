@@ -1,7 +1,7 @@
 """Build the history table of a Parquet export from the ledger's stored blocks. run.py writes it to files.
 
-The table has every *ledger row* (a recorded transfer, hold, account update and so on, even a refused one), and a row
-for each *opening* (the opening balance of an account), in the order of the Raft log.
+The table has every row of the ledger (a recorded transfer, hold, account update and so on, even a refused one), and the
+opening of each account that has an opening balance, in the order of the Raft log.
 
 An opening balance is a transfer out of the system account `@opening` (K7 in docs/reference/rules.md), but the ledger
 has no row for it. Here it has one, so that the balance of an account is the sum over its rows. Within a log entry the

@@ -1,8 +1,8 @@
 """Run one export: read the accounts, make sure that the folder is from this bank, and add the rows that it lacks.
 
 `bankctl export --format parquet` calls `export`. Exports are incremental, so the folder must hold a prefix of the
-bank's history. The exported table interleaves the ledger's rows with one *opening* row for each opening balance
-(history.py). A position in that table is therefore two counts: ledger rows and openings.
+bank's history. The exported table interleaves the ledger's rows with the openings (history.py). A position in that
+table is therefore two counts: ledger rows and openings.
 """
 
 from collections.abc import Callable, Iterable, Iterator

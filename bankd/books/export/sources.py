@@ -1,10 +1,10 @@
 """Read the accounts and the rows of a bank in their stored blocks, from nodes. backup_source.py reads a backup.
 
-Exports and audit seals read through this module. A *row* is one record of the history, and rows are numbered from 0.
-The *head* of a state (`StateHead`) has its log index, and its numbers of accounts and of rows (`transfers`).
+Exports and audit seals read through this module. Rows are numbered from 0. The *head* of a state (`StateHead`) has its
+log index, and its numbers of accounts and of rows (`transfers`).
 
-Older rows are *spilled*: a node has moved them from memory to immutable history files. Newer rows arrive in the
-encoding of snapshots. This module re-encodes them as a history file would have them, so that one decoder serves all.
+Older rows come from history files (`spilled`). Newer rows arrive in the encoding of snapshots. This module re-encodes
+them as a history file would have them, so that one decoder serves all.
 """
 
 from collections.abc import Callable, Iterator, Sequence

@@ -1,10 +1,7 @@
 """Compute the SHA-256 hash chain of a seal, and find the ranges of records that no longer match it.
 
-A *seal* is a small file with which an auditor proves later that the history has not changed (seals.py). A *record* is
-the encoding of one account or of one row of the history.
-
-The chain begins with 32 zero bytes. For each record, the next value is sha256(value + record). So the
-last value stands for all records and for their order.
+The hash chain begins with 32 zero bytes. For each record, the next value is sha256(value + record). So the last value
+stands for all records and for their order.
 
 A seal also keeps values along the way, the checkpoints. A check computes each stretch between two checkpoints from the
 seal's own value before it. So it finds every stretch with a changed record, not only the first one. A record that was

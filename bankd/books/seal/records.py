@@ -1,6 +1,4 @@
-"""Encode accounts and history rows as the *records* that a seal hashes.
-
-A *seal* is a pair of hash chains with which an auditor proves later that the history has not changed (seals.py).
+"""Encode accounts and history rows as the records that a seal hashes.
 
 This encoding is frozen, because auditors keep seals for years and may compute them with programs of their own.
 docs/reference/formats.md describes it for them.

@@ -1,8 +1,7 @@
 """Write and read the file of a seal, which is JSON with one checkpoint in each line (docs/reference/formats.md).
 
-An auditor keeps a *seal* to prove later that the history has not changed (`bankctl seal`). It has two SHA-256 hash
-chains, one over the accounts and one over the rows of the history. A *checkpoint* is the value of a chain after a
-number of records. The file is untrusted input, so its size is checked before it is parsed.
+An auditor keeps the file, and gives it to `bankctl seal check`. It is untrusted input, so its size is checked before it
+is parsed.
 """
 
 import json

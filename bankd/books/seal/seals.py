@@ -1,11 +1,8 @@
 """Make a seal of a bank, and compare a bank with a seal, for `bankctl seal create` and `bankctl seal check`.
 
-A *seal* is a fingerprint that an auditor keeps, to prove later that the recorded history has not changed. A *row* is
-one entry of that history, such as a transfer. A *record* is the encoding of an account or a row that gets hashed.
-
-A seal has two hash chains: one over the accounts, and one over the rows. Both operations hash this data themselves, and
-use no digest that a node has computed: a person who can change the files of a node can recompute its checksums and
-digests, too. Memory use grows with the accounts, but not with the rows.
+Both operations hash the accounts and the rows themselves, and use no digest that a node has computed: a person who can
+change the files of a node can recompute its checksums and digests, too. Memory use grows with the accounts, but not
+with the rows.
 """
 
 from collections.abc import Callable, Iterator
