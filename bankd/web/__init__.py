@@ -1,6 +1,8 @@
 """The web server: a JSON API below /v1, and a console for people at /. It needs the extra `web`.
 
 It is only a user of the Python client. Nodes know nothing of it, and it has no rules, rights or state of its own.
+
+A *problem* is an error response in the format of RFC 9457 (problems.py).
 """
 
 from bankd.base.extras import install_command

@@ -1,8 +1,7 @@
 """Select the part of the chart of accounts that a caller may see.
 
-The chart groups accounts into *classes*, the lines of a financial report. A *tenant* is a caller that may read only
-some accounts. A class such as "Liabilities:Acme" could reveal one tenant's name to another. The nodes never see the
-chart's file, so the web server must filter it.
+A class such as "Liabilities:Acme" could reveal one tenant's name to another. The nodes never see the chart's file, so
+the web server must filter it.
 """
 
 from datetime import date

@@ -10,7 +10,7 @@ A bank that answers without a token would give everything to everyone who reache
 token, too. The setting `anonymous` says what everyone may do: nothing, "read" or "write". Before a token is first used
 for more than that, this server checks that a node refuses a call that has no token.
 
-The bank may also be embedded, in a *folder* or in memory. Such a bank has no tokens, so all requests share one client.
+The bank may also be embedded, in a folder or in memory. Such a bank has no tokens, so all requests share one client.
 """
 
 import os

@@ -3,9 +3,9 @@
 Responses are not validated against these types at run time. The tests check real responses against them, and fail for a
 field that is missing here. The document itself allows further fields, so that a generated client survives an upgrade.
 
-Docstrings and descriptions here are published in that document. A *row* is one record of the ledger's history, and a
-*leg* is one step of a transaction. *The key* is the idempotency key of a write. 64-bit numbers are sent as strings,
-because JavaScript would round them. docs/reference/python-results.md explains the client's results.
+Docstrings and descriptions here are published in that document. *The key* is the idempotency key of a write. 64-bit
+numbers are sent as strings, because JavaScript would round them. docs/reference/python-results.md explains the client's
+results.
 """
 
 from typing import Annotated, Literal, NotRequired, Required

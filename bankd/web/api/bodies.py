@@ -4,10 +4,8 @@ The fields have the names of the Python client's arguments. Only their types are
 have the rules. A field may be absent, but never null: an absent amount often means "all that is left", and an
 accidental null must not.
 
-Classes with a leading underscore are groups of shared fields. A *leg* is one step of a transaction. A *spend* pays one
-target from several sources, and a *waterfall* pays several targets in order from one source. A *reservation* is a spend
-that only places holds, and a *settlement* captures them. Class docstrings and the texts in `about` are published in the
-OpenAPI document.
+Classes with a leading underscore are groups of shared fields. Class docstrings and the texts in `about` are published
+in the OpenAPI document.
 """
 
 from datetime import date, timedelta

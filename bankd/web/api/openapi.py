@@ -1,7 +1,6 @@
 """Build the OpenAPI document from the routes in operations.py, and serve it as JSON and as an HTML page.
 
-An operation's `given` is the type of its query or body, and its `answer` the type of its response. A *problem* is an
-error response (RFC 9457).
+An operation's `given` is the type of its query or body, and its `answer` the type of its response.
 
 The page is rendered on the server, and has no script. So it needs no other host, and no exception from the content
 security policy.

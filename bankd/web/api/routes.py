@@ -1,10 +1,7 @@
 """Serve the API: route a request to its operation, get the caller's client, parse the request, and respond.
 
-These are plain ASGI endpoints. FastAPI's own request parsing would accept unknown parameters and repeated fields, and
-would parse a body before the caller is known.
-
-operations.py defines the operations. A *problem* is an error response (RFC 9457), and a *row* is one record of the
-ledger's history, such as a transfer.
+operations.py defines the operations, and this module makes plain ASGI endpoints of them. FastAPI's own request parsing
+would accept unknown parameters and repeated fields, and would parse a body before the caller is known.
 """
 
 import json

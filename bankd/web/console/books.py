@@ -3,9 +3,8 @@
 A figure of a report links to the turnover of its accounts, and each of these to its statement. The links name the log
 index, so the figures on all three pages agree while payments go on.
 
-The *turnover* is each account's opening balance, debits, credits and closing balance in a period. The *chart* of
-accounts groups accounts into *classes*, such as "Income:Fees". Each public function takes a request (`Visit`), and
-returns the values for its template or a download.
+The *turnover* is each account's opening balance, debits, credits and closing balance in a period. Each public function
+takes a request (`Visit`), and returns the values for its template or a download.
 """
 
 from collections.abc import Awaitable, Iterator, Mapping, Sequence

@@ -4,7 +4,7 @@ A node ends a scan when it has read many rows, even if none of them matched. So 
 page is full or the time is up, and returns a cursor for the next page.
 
 A web page may show several lists. Each gets a `time_share`, which is its fraction of SEARCH_S. `start` is the cursor at
-which a list continues, or "" for its first page. A *tenant* is a caller that may read only some prefixes of ids.
+which a list continues, or "" for its first page.
 """
 
 from collections.abc import Awaitable, Callable, Sequence

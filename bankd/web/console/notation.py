@@ -1,8 +1,8 @@
 """Format amounts, times, velocity limits and history rows for the console. Templates use this module as `say`.
 
 `exponent` is the number of decimals that a currency has, and `places` the number of decimal places to show. A `holder`
-is any object with a currency and an exponent, such as an account. A *leg* is one row of a transaction, and
-`figure(leg)` is the amount that it moved, reserved or asked for.
+is any object with a currency and an exponent, such as an account. `figure(leg)` is the amount that a leg moved,
+reserved or asked for.
 """
 
 from collections.abc import Iterable, Iterator, Sequence

@@ -1,9 +1,7 @@
 """Compute the sums and notes that the console shows for a payment.
 
-A "line" is one entry in a list of payments. A list covers the whole bank, one account, or all accounts with a prefix.
-
-The accounts that a list covers are its *party*. A *leg* is one transfer or hold of a transaction. Templates use this
-module as `show`.
+A list of payments shows the lines of one party, such as an account (client/rules/party.py). Templates use this module
+as `show`.
 """
 
 from collections.abc import Iterable, Sequence

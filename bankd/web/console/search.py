@@ -4,7 +4,7 @@ Each `read_as_...` method searches for one interpretation, and adds its results 
 
 A *name* is a colon-separated part of an account id, such as `ann` in `wallet:ann:paid`. Its *owner* is the id up to
 that part, here `wallet:ann:`. Each search may use a fraction of the page's search time (`time_share`), so it can end
-unfinished. A *tenant* is a caller that may read only some accounts.
+unfinished.
 """
 
 import re

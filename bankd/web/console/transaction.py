@@ -2,8 +2,7 @@
 
 A *follow-up* is a later transaction that refunds this one, or that captures, extends or releases one of its holds.
 
-A *leg* is one step of a transaction, and a *charge* is a leg that moved money and can be refunded. The console is
-read-only, so the page shows the `bankctl` commands for a refund or a release.
+The console is read-only, so the page shows the `bankctl` commands for a refund or a release.
 """
 
 from collections.abc import Iterable, Sequence
