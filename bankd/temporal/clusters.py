@@ -1,11 +1,10 @@
 """Map accounts to clusters, and name the settlement accounts and the ids of a payment between two of them.
 
-A cluster has a *settlement account* for each other cluster and currency. A payment goes from the payer to a settlement
-account in the source cluster, and from a settlement account to the payee in the target cluster. The second transfer is
-the *credit* (steps.py).
+A payment goes from the payer to a settlement account in the source cluster, and from a settlement account to the payee
+in the target cluster. The second transfer is the credit (steps.py).
 
-The first transfer starts as a hold, which reserves the payer's money until the credit is decided. An *exponent* is a
-currency's number of decimal places. Both clusters must agree on it, because amounts are in minor units.
+The first transfer starts as a hold, which reserves the payer's money until the credit is decided. Both clusters must
+agree on the currency's exponent, because amounts are in minor units.
 """
 
 import re

@@ -1,11 +1,9 @@
-"""Run many payments of one route in a single Temporal workflow, called a *group*.
+"""Run many payments of one route in a single Temporal workflow, as a group.
 
-This is the worker's side, and groups.py is the caller's side. A *route* is a source cluster, a target cluster and a
-currency.
+This is the worker's side, and groups.py is the caller's side.
 
-Each payment takes the usual steps (steps.py): a hold in the source cluster, the *credit* to the payee in the target
-cluster, and then a capture or a release of the hold. The steps are idempotent. So a payment needs no lock if it is in
-two groups, or also has its own workflow.
+Each payment takes the usual steps (steps.py), which are idempotent. So a payment needs no lock if it is in two groups,
+or also has its own workflow.
 
 A group is tried until at least one of its payments ends. The workflow then completes, so that the finished payments
 report their outcomes without waiting for the others. The unfinished ones continue together in a new group. If each got

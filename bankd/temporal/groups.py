@@ -1,12 +1,11 @@
 """Batch an application's concurrent payments into groups, and wait for their outcomes.
 
-A *group* is one Temporal workflow for many payments of the same *route*: source cluster, target cluster and currency
-(group_worker.py).
+This is the caller's side, and group_worker.py is the worker's side.
 
-No payment enters a group until the settlement accounts of its route (the accounts that the two clusters keep for each
-other) are known to exist. The reason is that a call raises InvalidArgument if they are missing, and that error promises
-that the payment's id stays unused. If an earlier call had put the same payment into a group, that group could still
-make the payment once the accounts were opened, and so break the promise.
+No payment enters a group until the settlement accounts of its route are known to exist. The reason is that a call
+raises InvalidArgument if they are missing, and that error promises that the payment's id stays unused. If an earlier
+call had put the same payment into a group, that group could still make the payment once the accounts were opened, and
+so break the promise.
 """
 
 import asyncio

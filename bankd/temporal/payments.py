@@ -4,10 +4,7 @@ Temporal forgets a workflow some time after its end, and the ledgers forget noth
 of its workflow, and the ledgers answer each step with its recorded outcome. Temporal only repeats each step until it
 has an outcome.
 
-The steps (steps.py) are a *hold* on the payer's money in the source cluster, the *credit* to the payee in the target
-cluster, and then a capture or a release of the hold. The money passes through the *settlement accounts* that the
-clusters keep for each other. A *route* is a source cluster, a target cluster and a currency. A *group* is one workflow
-for many payments of a route (groups.py).
+steps.py defines the steps, and groups.py lets many payments share a workflow.
 """
 
 import asyncio

@@ -1,9 +1,8 @@
 """Check that the settlement accounts of each pair of clusters cancel out, except for payments under way.
 
-Each cluster has a *settlement account* for every other cluster. A payment between two clusters has three steps
-(steps.py). The *hold* reserves the payer's money in the source cluster. The *credit* pays the payee from the settlement
-account in the target cluster. The *capture* then moves the reserved money to the settlement account in the source
-cluster. So a finished payment changes the two settlement balances by opposite amounts.
+A payment's credit (steps.py) pays the payee from the settlement account in the target cluster. Its capture then moves
+the reserved money to the settlement account in the source cluster. So a finished payment changes the two settlement
+balances by opposite amounts.
 
 Two clusters cannot be read at one moment, so the two balances are read one after the other while payments continue.
 Each balance has a log index, and includes the rows up to that index. So some payments are in only one balance:

@@ -1,7 +1,7 @@
 """Make a payment between two clusters in three steps, each of which can be repeated at any time.
 
-Each cluster has a *settlement account* that stands for the other cluster (clusters.py). The *coordinator* is a Temporal
-workflow (payments.py, group_worker.py), which calls `settle` and `run_step`.
+clusters.py names the settlement accounts. The *coordinator* is a Temporal workflow (payments.py, group_worker.py),
+which calls `settle` and `run_step`.
 
 | step | cluster | id | what it does |
 |---|---|---|---|
