@@ -484,8 +484,8 @@ class ClientCore:
             self._renew_token(connection, call_id, now)
         elif (rows_max := split_size_after(refusal, request)) is not None:
             self._remove(connection, call_id, request)
-            for part in self._coalescer.split(request, rows_max):
-                self._enqueue(part, now, delay_s=refusal.retry_after_ms / 1000)
+            for smaller_request in self._coalescer.split(request, rows_max):
+                self._enqueue(smaller_request, now, delay_s=refusal.retry_after_ms / 1000)
             self._ensure_connection(now)
         elif can_succeed and self._may_retry(request):
             del connection.calls[call_id]

@@ -90,8 +90,8 @@ class Coalescer:
         been refused. They also inherit `in_doubt`: if an earlier try may have taken effect, that is true of each row.
         """
         rows = [row for row in cast("Sequence[AnyRow]", refused.pendings) if not row.done]
-        parts = [rows[first : first + rows_max] for first in range(0, len(rows), rows_max)]
-        requests = [self._request(_batch_of(part).call(), part) for part in parts]
+        chunks = [rows[first : first + rows_max] for first in range(0, len(rows), rows_max)]
+        requests = [self._request(_batch_of(chunk).call(), chunk) for chunk in chunks]
         for request in requests:
             request.tries = refused.tries - 1
             request.in_doubt = refused.in_doubt

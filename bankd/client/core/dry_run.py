@@ -8,7 +8,7 @@ For example, request 1 pays into an account, and request 2 spends that money. Re
 request 1 has left it.
 
 A *key* identifies one of these accounts, holds or rows of the history. A *step* is a call that the real run would make,
-and a *part* is the list of steps that go into one request.
+and a *group* is the list of steps that go into one request.
 """
 
 from collections.abc import Iterator, Sequence
@@ -44,13 +44,13 @@ class DryRunRequests:
         self.results: list[Any] = []
         self.indexes: list[int] = []  # the log index of the state that each request began with
         self.is_denied = False  # The caller lacks the permission for one of the real writes.
-        self._parts = list(_parts(steps))
+        self._groups = list(_group_steps(steps))
         self._mode = mode
         self._at_index = at_index  # 0 means the latest state
         self._carried: dict[str, bytes] = {}  # by key, the encoded state that earlier requests have left
 
     def calls(self) -> Iterator[ClientCall[LogIndex]]:
-        for steps, keep in zip(self._parts, _keys_to_keep(self._parts), strict=True):
+        for steps, keep in zip(self._groups, _keys_to_keep(self._groups), strict=True):
             named = _keys(steps) & self._carried.keys() if self._carried else ()
             carried = {key: self._carried.pop(key) for key in named}
             calls = [(step.call.method, step.call.body) for step in steps]
@@ -84,28 +84,28 @@ def _results(step: Step, answer: bytes | RequestConflict) -> list[Any]:
     return results
 
 
-def _parts(steps: Sequence[Step]) -> Iterator[list[Step]]:
+def _group_steps(steps: Sequence[Step]) -> Iterator[list[Step]]:
     """Yield the steps of each request. An empty run still gets one request, which fetches its log index."""
-    part: list[Step] = []
+    group: list[Step] = []
     legs = 0
     for step in steps:
         # `weight` counts each transfer of a batch as 1, and any other command as 1.
         step_legs = step.command.leg_count if isinstance(step.command, SubmitTransactions) else weight(step.command)
-        if part and (legs + step_legs > LEGS_MAX or len(part) == DRY_RUN_CALLS_MAX):
-            yield part
-            part, legs = [], 0
-        part.append(step)
+        if group and (legs + step_legs > LEGS_MAX or len(group) == DRY_RUN_CALLS_MAX):
+            yield group
+            group, legs = [], 0
+        group.append(step)
         legs += step_legs
-    yield part
+    yield group
 
 
-def _keys_to_keep(parts: Sequence[Sequence[Step]]) -> list[list[str]]:
+def _keys_to_keep(groups: Sequence[Sequence[Step]]) -> list[list[str]]:
     """Return, for each request, those of its keys that a later request names, too."""
-    if len(parts) == 1:
+    if len(groups) == 1:
         return [[]]
     later: set[str] = set()
     kept = []
-    for steps in reversed(parts):
+    for steps in reversed(groups):
         keys = _keys(steps)
         kept.append(sorted(keys & later))
         later |= keys

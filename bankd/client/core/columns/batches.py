@@ -63,23 +63,23 @@ class DatedBatch:
         return [TransfersDone(last.index, last.time_ns, statuses, details, done.currencies)]
 
 
-def dated_batches(part: SubmitTransfers, days: Sequence[str], first_row: int) -> Iterator[DatedBatch]:
+def dated_batches(chunk: SubmitTransfers, days: Sequence[str], first_row: int) -> Iterator[DatedBatch]:
     """Yield the requests for valid transfers and their value dates. Raises InvalidArgument.
 
-    `days` has "" for a row without a date. `first_row` is the position of `part` in the caller's columns, for errors.
+    `days` has "" for a row without a date. `first_row` is the position of `chunk` in the caller's columns, for errors.
     """
-    rows = [_transaction(part, row, day, first_row) for row, day in enumerate(days)]
+    rows = [_transaction(chunk, row, day, first_row) for row, day in enumerate(days)]
     dates = [date.fromisoformat(day) if day else None for day in days]
-    part = attrs.evolve(part, optional={**part.optional, "value_date": dates})
+    chunk = attrs.evolve(chunk, optional={**chunk.optional, "value_date": dates})
     first = 0
     for sent in gather(rows, BATCH_LEGS_MAX):
         end = first + len(sent.transactions)
-        yield DatedBatch(TransferBatch(part.slice(first, end)), sent)
+        yield DatedBatch(TransferBatch(chunk.slice(first, end)), sent)
         first = end
 
 
-def _transaction(part: SubmitTransfers, row: int, day: str, first_row: int) -> TransactionRow:
-    tx_id, source, target, amount, values = part.row(row)
+def _transaction(chunk: SubmitTransfers, row: int, day: str, first_row: int) -> TransactionRow:
+    tx_id, source, target, amount, values = chunk.row(row)
     try:
         leg = legs.transfer(source, target, amount, **values)
         memo = reference = ""  # The leg has the row's texts, so the transaction needs none.
@@ -119,15 +119,15 @@ def batches(
     batch_size = check_batch_size(batch_size)
     requests = list[ColumnBatch | DatedBatch]()
     for first in range(0, len(columns.amounts), batch_size):
-        part = columns.slice(first, first + batch_size)
-        tx_ids = part.tx_ids or make_ids(len(part.amounts))
-        optional = {name: values for name, values in part.optional.items() if any(values)}
+        chunk = columns.slice(first, first + batch_size)
+        tx_ids = chunk.tx_ids or make_ids(len(chunk.amounts))
+        optional = {name: values for name, values in chunk.optional.items() if any(values)}
         days = optional.pop("value_date", None)
-        part = attrs.evolve(columns_of(tx_ids, part.sources, part.targets, part.amounts), optional=optional)
-        if (refusal := validate_batch(part, first, has_made_ids=not columns.tx_ids)) is not None:
+        chunk = attrs.evolve(columns_of(tx_ids, chunk.sources, chunk.targets, chunk.amounts), optional=optional)
+        if (refusal := validate_batch(chunk, first, has_made_ids=not columns.tx_ids)) is not None:
             raise to_error(_with_column(refusal, columns))
         try:
-            requests += [ColumnBatch(TransferBatch(part))] if days is None else dated_batches(part, days, first)
+            requests += [ColumnBatch(TransferBatch(chunk))] if days is None else dated_batches(chunk, days, first)
         except InvalidArgument as error:
             raise to_error(_with_column(error.refusal, columns)) from None
     return requests

@@ -63,7 +63,7 @@ class TransferResults:
     def statuses(self) -> list[str]:
         """The name of each row's `TransferStatus`, such as "COMMITTED_OK". Without a recorded outcome: "UNKNOWN"."""
         statuses: list[str] = []
-        for _first, batch, answer in self._parts():
+        for _first, batch, answer in self._answered_batches():
             if isinstance(answer, BankError):
                 statuses += [_UNKNOWN] * len(batch.command)
             else:
@@ -74,7 +74,7 @@ class TransferResults:
     def reasons(self) -> list[str]:
         """For each row "OK", or the `reason` of its error, such as "ACCOUNT_FROZEN", "ID_CONFLICT" or "NOT_SENT"."""
         reasons: list[str] = []
-        for _first, batch, answer in self._parts():
+        for _first, batch, answer in self._answered_batches():
             reasons += [answer.reason if isinstance(answer, BankError) else Reason.OK.name] * len(batch.command)
         for row, transfer in self.refused.items():
             assert transfer.error is not None, f"row {row} is refused without an error"
@@ -85,7 +85,7 @@ class TransferResults:
     def repeated(self) -> list[bool]:
         """For each row, whether its outcome was recorded before, so that nothing moved now."""
         repeated = [False] * len(self)
-        for first, _batch, answer in self._parts():
+        for first, _batch, answer in self._answered_batches():
             if not isinstance(answer, BankError):
                 for row, detail in answer.details.items():
                     repeated[first + row] = detail.repeated
@@ -96,7 +96,7 @@ class TransferResults:
         """The transfers that the ledger refused or whose ids conflict, by row. Each has its `error`."""
         return {
             first + row: batch.result_at(row, answer)
-            for first, batch, answer in self._parts()
+            for first, batch, answer in self._answered_batches()
             if not isinstance(answer, BankError) and answer.outcomes.count(_OK) < len(answer.outcomes)
             for row, outcome in enumerate(answer.outcomes)
             if outcome != _OK
@@ -110,7 +110,7 @@ class TransferResults:
         """
         return [
             row
-            for first, batch, answer in self._parts()
+            for first, batch, answer in self._answered_batches()
             if isinstance(answer, BankError)
             for row in range(first, first + len(batch.command))
         ]
@@ -129,7 +129,7 @@ class TransferResults:
         """Return an object for every row, as `transfer_many` does."""
         return [
             transfer
-            for _first, batch, answer in self._parts()
+            for _first, batch, answer in self._answered_batches()
             for transfer in (batch.failed(answer) if isinstance(answer, BankError) else batch.read(answer))
         ]
 
@@ -137,7 +137,7 @@ class TransferResults:
         """Return the columns `tx_id`, `status`, `reason` and `repeated`, ready for JSON or for a DataFrame."""
         return {"tx_id": self.tx_ids, "status": self.statuses, "reason": self.reasons, "repeated": self.repeated}
 
-    def _parts(self) -> Iterator[tuple[int, TransferBatch, Answer]]:
+    def _answered_batches(self) -> Iterator[tuple[int, TransferBatch, Answer]]:
         """Yield the number of each request's first row, the request, and its answer."""
         firsts = accumulate([len(batch.command) for batch in self._batches], initial=0)
         return zip(firsts, self._batches, self._answers, strict=False)
