@@ -4,7 +4,7 @@
 into debt.
 
 The holds pay first. The part of the amount that they do not cover is the *excess*: if 50 are held and 60 are charged,
-it is 10. A source pays its `part` from its hold, and its `share` of the excess. That is collected in one of two ways:
+it is 10. A source pays `from_hold`, and its `share` of the excess. The excess is collected in one of two ways:
 
 - With `force`, or with a single source, the client can compute each source's share. Each source then pays with one
   `beyond_hold` capture, so that its velocity limits count one payment. The ledger accepts such a capture even if the
@@ -58,7 +58,7 @@ class Source(NamedTuple):
 
     row: Transfer  # its hold leg in the reservation
     hold: Hold | None  # None: it has expired, or had nothing to reserve
-    part: int  # the amount that its hold pays
+    from_hold: int  # the amount that its hold pays
     cap: int | None  # the most that it may pay of the excess, or None for no limit
 
 
@@ -98,16 +98,16 @@ class Charge:
             captured_before = hold.captured if hold else 0
             if row.tx_id in expired:
                 hold = None
-            # A hold that was captured or released has nothing `held`. It still gets a part, by its original amount, so
-            # that the ledger refuses the charge.
-            part = min(missing, hold.held or hold.amount) if hold else 0
-            cap = None if row.at_most is None else max(row.at_most - captured_before - part, 0)
-            sources.append(Source(row, hold, part, cap))
-            missing -= part
+            # A hold that was captured or released has nothing `held`. It still gets `from_hold`, by its original
+            # amount, so that the ledger refuses the charge.
+            from_hold = min(missing, hold.held or hold.amount) if hold else 0
+            cap = None if row.at_most is None else max(row.at_most - captured_before - from_hold, 0)
+            sources.append(Source(row, hold, from_hold, cap))
+            missing -= from_hold
         return sources
 
     def excess(self, sources: Sequence[Source]) -> int:
-        return self.amount - sum([source.part for source in sources])
+        return self.amount - sum([source.from_hold for source in sources])
 
     def plan(self, sources: Sequence[Source], accounts: Mapping[str, Account]) -> list[Leg]:
         """Return the legs of the charge.
@@ -118,7 +118,7 @@ class Charge:
 
         For an excess with `force`, `accounts` must have the accounts of all sources but the last.
         """
-        endings = [ending_leg(source.row, source.part, self.force) for source in sources if source.hold]
+        endings = [ending_leg(source.row, source.from_hold, self.force) for source in sources if source.hold]
         excess = self.excess(sources)
         if not excess:
             # If an expired reservation is settled with the amount 0, a check that always passes records the id.
@@ -155,7 +155,7 @@ class Charge:
     # The excess in captures
 
     def _captures(self, sources: Sequence[Source], shares: Sequence[int], accounts: Mapping[str, Account]) -> list[Leg]:
-        """Return the legs that pay the holds' parts and the excess with captures.
+        """Return the legs that pay what the holds cover, and the excess, with captures.
 
         A source without a share only ends its hold. A source with a share gets up to three legs: a guard if it has a
         hold, a check of its funds unless it is the last source, and the `beyond_hold` capture. The sources keep their
@@ -163,7 +163,7 @@ class Charge:
         """
         new_legs = []
         for source, share in zip(sources, shares, strict=True):
-            row, hold, amount = source.row, source.hold, source.part + share
+            row, hold, amount = source.row, source.hold, source.from_hold + share
             if not share:  # An ordinary capture is its own guard.
                 new_legs += [ending_leg(row, amount, self.force)] if hold else []
                 continue

@@ -34,9 +34,9 @@ def recorded_legs(reservation: Transaction, amount: int, force: bool, sent: Tran
     return rebuilt
 
 
-def ending_leg(hold: Transfer, part: int, force: bool) -> Leg:
-    """Return the leg that captures `part` of a hold, and releases the rest."""
-    return _capture(hold, part, force) if part else _release(hold, None)
+def ending_leg(hold: Transfer, amount: int, force: bool) -> Leg:
+    """Return the leg that captures `amount` of a hold, and releases the rest."""
+    return _capture(hold, amount, force) if amount else _release(hold, None)
 
 
 def _capture(hold: Transfer, amount: int, force: bool) -> Leg:

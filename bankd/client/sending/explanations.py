@@ -138,8 +138,8 @@ async def _correct_needed_amount(
 
     If 100 was offered to targets that have room for 60, the row records 100, but the source needed only 60.
     """
-    if (parts := await _waterfall_amounts(reader, waterfall)) is not None:
-        _word_as_one_payment(reader, done, as_plain_payment(reader.leg, sum(parts)))
+    if (amounts := await _waterfall_amounts(reader, waterfall)) is not None:
+        _word_as_one_payment(reader, done, as_plain_payment(reader.leg, sum(amounts)))
 
 
 async def _correct_limit_use(reader: PastAccounts, done: Transfer | Transaction, waterfall: Sequence[Transfer]) -> None:
@@ -149,15 +149,15 @@ async def _correct_limit_use(reader: PastAccounts, done: Transfer | Transaction,
     and report all that the waterfall would have counted against the limit as the amount.
     """
     leg, use = reader.leg, reader.leg.exceeded
-    if use is None or (parts := await _waterfall_amounts(reader, waterfall)) is None:
+    if use is None or (amounts := await _waterfall_amounts(reader, waterfall)) is None:
         return
     # The amounts that count against the limit, by leg number. An incoming limit counts only its own account's legs.
     counted = {
-        one.leg: part
-        for one, part in zip(waterfall, parts, strict=True)
-        if part and (use.limit.direction == "out" or one.target == leg.target)
+        one.leg: amount
+        for one, amount in zip(waterfall, amounts, strict=True)
+        if amount and (use.limit.direction == "out" or one.target == leg.target)
     }
-    earlier = [part for number, part in counted.items() if number < leg.leg]
+    earlier = [amount for number, amount in counted.items() if number < leg.leg]
     before = attrs.evolve(use, amount=use.amount - sum(earlier), count=use.count - len(earlier))
     payment = as_plain_payment(attrs.evolve(leg, exceeded=before), sum(counted.values()))
     _word_as_one_payment(reader, done, payment)
@@ -239,12 +239,12 @@ async def _waterfall_amounts(reader: PastAccounts, waterfall: Sequence[Transfer]
 
     As in the ledger (K57), a leg pays the minimum of the remaining amount, its cap, and the room of its target.
     """
-    parts: list[int] = []
+    amounts: list[int] = []
     rooms: dict[str, int] = {}
     remaining = waterfall[0].asked
     for leg in waterfall:
-        part = min(remaining, _cap(leg))
-        if part and leg.to_ceiling:
+        amount = min(remaining, _cap(leg))
+        if amount and leg.to_ceiling:
             if leg.target not in rooms:
                 if len(rooms) == ACCOUNTS_READ_MAX:
                     return None
@@ -252,11 +252,11 @@ async def _waterfall_amounts(reader: PastAccounts, waterfall: Sequence[Transfer]
                 if room is None:
                     return None
                 rooms[leg.target] = room
-            part = min(part, rooms[leg.target])
-            rooms[leg.target] -= part
-        parts.append(part)
-        remaining -= part
-    return parts
+            amount = min(amount, rooms[leg.target])
+            rooms[leg.target] -= amount
+        amounts.append(amount)
+        remaining -= amount
+    return amounts
 
 
 async def _room(reader: PastAccounts, name: str) -> int | None:
