@@ -79,10 +79,10 @@ class StatementOperations(Client, Protocol):
         if not is_by_time:
             return await reader.by_value_date(at_index)
         # The reader returns one partial statement for each page of the history. Join them.
-        first = await reader.first_part()
+        first = await reader.first_page()
         lines = list(first.lines)
         last = first
-        while (part := await reader.next_part()) is not None:
-            lines += part.lines
-            last = part
+        while (page := await reader.next_page()) is not None:
+            lines += page.lines
+            last = page
         return attrs.evolve(first, lines=tuple(lines), closing_balance=last.closing_balance)

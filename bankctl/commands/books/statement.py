@@ -1,7 +1,7 @@
 """`statement`: what changed the balance of an account in a period, by the time of recording or by value date.
 
 The client's `StatementReader` computes the lines, and this module turns them into output rows between an opening and a
-closing balance. A statement by time is streamed in parts. One by value date is read as a whole, because its order
+closing balance. A statement by time is streamed in pages. One by value date is read as a whole, because its order
 differs from that of the log.
 """
 
@@ -93,32 +93,32 @@ def statement(
 
 
 def by_time(context: CommandContext, reader: StatementReader, account: Account, span: Period, *, wide: bool) -> Listing:
-    """Return the statement in the order of recording. Later parts are fetched while the rows are printed."""
+    """Return the statement in the order of recording. Later pages are fetched while the rows are printed."""
     name = account.account
     common = account_values(account)
     since_ns, until_ns = span.since_ns, span.until_ns
     try:
-        first_part = run_blocking(reader.first_part())
+        first_page = run_blocking(reader.first_page())
     except AccountNotFound as error:  # The account exists, so it was opened after the period.
         raise opened_later(error) from None
 
     def all_lines() -> Iterator[StatementLine]:
-        yield from first_part.lines
-        while (part := run_blocking(reader.next_part())) is not None:
-            yield from part.lines
+        yield from first_page.lines
+        while (page := run_blocking(reader.next_page())) is not None:
+            yield from page.lines
 
-    # Choose the columns from the first PAGE_ROWS lines, not from the first part. That part ends where the node's
+    # Choose the columns from the first PAGE_ROWS lines, not from the first page. That page ends where the node's
     # history files end, so a closed statement's columns would change when its rows are moved into those files.
     lines = all_lines()
     first_lines = list(islice(lines, PAGE_ROWS))
 
     def rows() -> Iterator[Row]:
-        balance = first_part.opening_balance
+        balance = first_page.opening_balance
         yield {**common, "time": since_ns, "entry": "opening balance", "balance": balance}
         for line in chain(first_lines, lines):
             balance = line.balance
             yield row_of_line(account, line)
-        yield {**common, "time": until_ns, "entry": "closing balance", "index": first_part.index, "balance": balance}
+        yield {**common, "time": until_ns, "entry": "closing balance", "index": first_page.index, "balance": balance}
 
     period_row: Row = {"account": name, "since": since_ns, "until": until_ns}
     end = "now" if until_ns is None else for_people(until_ns, span.zone)

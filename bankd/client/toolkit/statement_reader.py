@@ -3,7 +3,7 @@
 There are two kinds of statements:
 
 - *By time*, a transfer counts when it was recorded. That is the order of the history, and the node supplies the running
-  balance. So the statement can be streamed, with `first_part` and `next_part`.
+  balance. So the statement can be streamed, with `first_page` and `next_page`.
 - *By value date*, a transfer counts on its value date, which may be before or after the day on which it was recorded.
   So `by_value_date` reads all relevant transfers, sorts them, and computes the balances itself.
 
@@ -40,8 +40,8 @@ _Filter = Callable[[Transfer], bool]
 class StatementReader:
     """Reads one statement of one account.
 
-    A statement by time comes in *parts*, so that bankctl can print a statement of any length. A part is a `Statement`
-    for one page of the history. Its opening balance is the closing balance of the previous part.
+    A statement by time comes in pages, so that bankctl can print a statement of any length. Each is a `Statement` for
+    one page of the history. Its opening balance is the closing balance of the previous page.
     """
 
     _client: Client
@@ -53,10 +53,10 @@ class StatementReader:
     _on_page: Callable[[TransfersPage], None] = lambda _: None  # called with each page of transfers
     _transfers_read: int = 0
     _page_token: str = ""  # of the next page; "" before the first page of a query, and after its last
-    _carried_balance: int = 0  # the opening balance of the next part
+    _carried_balance: int = 0  # the opening balance of the next page
     _closing_index: int | None = None  # the log index at which the period was closed, or None if it is not closed
 
-    async def first_part(self) -> Statement:
+    async def first_page(self) -> Statement:
         """Return the beginning of the statement by time. Raises AccountNotFound if the account was opened later."""
         if self._period.until_ns is not None and self._account.created_ns >= self._period.until_ns:
             raise self._opened_later_error("this period")
@@ -65,11 +65,11 @@ class StatementReader:
         # `page.balance` is the balance at the start of the period. It is None if the account was opened within the
         # period. The statement then starts at 0, and its first line has the account's initial balance.
         self._carried_balance = page.balance or 0
-        return self._part_from_page(page, [self._account_opened_line()] if page.balance is None else [])
+        return self._statement_of_page(page, [self._account_opened_line()] if page.balance is None else [])
 
-    async def next_part(self) -> Statement | None:
-        """Return the next part of the statement by time, or None after the last one."""
-        return self._part_from_page(await self._page_by_time(), []) if self._page_token else None
+    async def next_page(self) -> Statement | None:
+        """Return the next page of the statement by time, or None after the last one."""
+        return self._statement_of_page(await self._page_by_time(), []) if self._page_token else None
 
     async def by_value_date(self, at_index: int | None) -> Statement:
         """Return the whole statement by value date, without what was recorded after the log index `at_index`.
@@ -196,12 +196,12 @@ class StatementReader:
         call = history_call(self._account.account, limit, self._page_token, conditions)
         return await run(self._client, call, self._next_timeout_s())
 
-    def _part_from_page(self, page: TransfersPage, lines: list[StatementLine]) -> Statement:
-        """Return the part with `lines` and then the page's transfers, and carry its closing balance forward."""
+    def _statement_of_page(self, page: TransfersPage, lines: list[StatementLine]) -> Statement:
+        """Return a statement with `lines` and then the page's transfers, and carry its closing balance forward."""
         index = min(self._closing_index, page.index) if self._closing_index else page.index
-        part = self._statement(self._carried_balance, [*lines, *map(self._line, page.transfers)], index)
-        self._carried_balance = part.closing_balance
-        return part
+        statement = self._statement(self._carried_balance, [*lines, *map(self._line, page.transfers)], index)
+        self._carried_balance = statement.closing_balance
+        return statement
 
     def _statement(self, opening: int, lines: list[StatementLine], index: int) -> Statement:
         account = self._account
