@@ -133,10 +133,10 @@ def journal(
     warn = _warner()
 
     async def read() -> str:
-        parts = await read_days(bank, loaded, month, **options)
-        warn(unmapped_warning(parts[-1]), UnmappedWarning)
-        warn(late_openings_warning(parts[-1].late_openings), UserWarning)
-        return journal_text(loaded, parts)
+        turnovers = await read_days(bank, loaded, month, **options)
+        warn(unmapped_warning(turnovers[-1]), UnmappedWarning)
+        warn(late_openings_warning(turnovers[-1].late_openings), UserWarning)
+        return journal_text(loaded, turnovers)
 
     return _run_if_sync(bank, read())
 

@@ -39,25 +39,25 @@ from bankd.types import Currency
 COMMODITIES: Final = {"": "NO-CODE", "TRUE": "TRUE-X", "FALSE": "FALSE-X", "NULL": "NULL-X"}
 
 
-def journal_text(chart: Chart, parts: Sequence[Turnover]) -> str:
+def journal_text(chart: Chart, turnovers: Sequence[Turnover]) -> str:
     """Return the journal of consecutive periods of whole days, which were read with `daily` at one log index."""
-    return "".join(f"{line}\n" for line in Journal(chart, parts).lines())
+    return "".join(f"{line}\n" for line in Journal(chart, turnovers).lines())
 
 
 class Journal:
     """Renders one journal. Call `lines` to get its text."""
 
-    def __init__(self, chart: Chart, parts: Sequence[Turnover]) -> None:
-        self._parts = parts
+    def __init__(self, chart: Chart, turnovers: Sequence[Turnover]) -> None:
+        self._turnovers = turnovers
         self._accounts = account_names([*chart.groups, OUTSIDE, EARNINGS])
         self._width = max(map(len, self._accounts.values()))
-        totals = [line for part in parts for line in part.totals]
+        totals = [line for turnover in turnovers for line in turnover.totals]
         self._currencies = list(dict.fromkeys(Currency(line.currency, line.exponent) for line in totals))
         self._used: dict[str, None] = {}  # an ordered set of the classes that have an entry or an assertion
         self._posted: set[Currency] = set()  # the currencies that have an entry
 
     def lines(self) -> Iterator[str]:
-        first, last = self._parts[0], self._parts[-1]
+        first, last = self._turnovers[0], self._turnovers[-1]
         first_day, _ = _span(first)
         _, day_after = _span(last)
         last_day = day_after - timedelta(days=1)
@@ -77,18 +77,18 @@ class Journal:
 
     def _body(self, day_before: date) -> Iterator[str]:
         for currency in self._currencies:
-            balances = self._carry_earnings(opening_balances(self._parts[0], currency), currency)
+            balances = self._carry_earnings(opening_balances(self._turnovers[0], currency), currency)
             yield from self._entry(day_before, "Balances brought forward", balances, currency)
-        for part in self._parts:
-            for day in sorted({day for line in (*part.groups, *part.unmatched) for day in line.days}):
+        for turnover in self._turnovers:
+            for day in sorted({day for line in (*turnover.groups, *turnover.unmatched) for day in line.days}):
                 for currency in self._currencies:
-                    yield from self._entry(day, "Net change of the day", _changes(part, day, currency), currency)
-            yield from self._assertions(part)
+                    yield from self._entry(day, "Net change of the day", _changes(turnover, day, currency), currency)
+            yield from self._assertions(turnover)
 
     def _carry_earnings(self, balances: Amounts, currency: Currency) -> Amounts:
         """Return these balances with the income and the expenses from before the journal moved to equity."""
         carried = Counter(balances)
-        before = opening_balances(self._parts[0], currency)
+        before = opening_balances(self._turnovers[0], currency)
         for name, amount in income_and_expenses(before).items():
             if amount != 0:
                 carried[name] -= amount
@@ -104,16 +104,17 @@ class Journal:
                 if amount:
                     yield f"  {self._posting(name, amount, currency)} {_commodity(currency)}"
 
-    def _assertions(self, part: Turnover) -> Iterator[str]:
+    def _assertions(self, turnover: Turnover) -> Iterator[str]:
         """Return the balance assertions. Beancount checks an assertion at the beginning of its day.
 
         `~ 0` sets the tolerance to zero. By default, beancount would accept a difference of one minor unit.
         """
         yield ""
         for currency in self._currencies:
-            balances = self._carry_earnings(closing_balances(part, currency), currency)
+            balances = self._carry_earnings(closing_balances(turnover, currency), currency)
             for name, balance in balances.items():
-                yield f"{_span(part)[1]} balance {self._posting(name, balance, currency)} ~ 0 {_commodity(currency)}"
+                posting = self._posting(name, balance, currency)
+                yield f"{_span(turnover)[1]} balance {posting} ~ 0 {_commodity(currency)}"
 
     def _posting(self, name: str, amount: int, currency: Currency) -> str:
         self._used[name] = None
@@ -158,15 +159,15 @@ def _component(word: str) -> str:
     return f"X-{joined}".rstrip("-")
 
 
-def _changes(part: Turnover, day: date, currency: Currency) -> Amounts:
-    return by_class(part, currency, lambda line: line.days.get(day, 0))
+def _changes(turnover: Turnover, day: date, currency: Currency) -> Amounts:
+    return by_class(turnover, currency, lambda line: line.days.get(day, 0))
 
 
-def _span(part: Turnover) -> tuple[date, date]:
+def _span(turnover: Turnover) -> tuple[date, date]:
     """Return the first day of a period, and that of the next."""
-    assert part.until is not None, "a journal has an end"
-    first_day = date(1970, 1, 1) if part.since is None else part.since.date()
-    return first_day, part.until.date()
+    assert turnover.until is not None, "a journal has an end"
+    first_day = date(1970, 1, 1) if turnover.since is None else turnover.since.date()
+    return first_day, turnover.until.date()
 
 
 def _commodity(currency: Currency) -> str:

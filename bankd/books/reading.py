@@ -91,15 +91,15 @@ async def read_days(client: Client, chart: Chart, month: Month, **options: Unpac
         raise ValueError("a journal needs a period of at least one day: give a month, or since and until")
     days = (span.last_day - span.first_day).days + 1
     bounds = [span.first_day + timedelta(days=number) for number in (*range(0, days, PARTS_MAX), days)]
-    parts: list[Turnover] = []
-    # Read the last part first, because all parts use the log index of the first read. An earlier part may be a closed
-    # period, and reading it first would choose the older index at which it was closed.
+    turnovers: list[Turnover] = []
+    # Read the last period first, because all periods use the log index of the first read. An earlier period may be
+    # closed, and reading it first would choose the older index at which it was closed.
     for since, until in reversed(list(pairwise(bounds))):
-        part: PeriodOptions = {**options, "since": since, "until": until}
-        if parts:
-            part["at_index"] = parts[0].index
-        parts.insert(0, await read_turnover(client, groups=chart.groups, daily=True, **part))
-    return parts
+        period: PeriodOptions = {**options, "since": since, "until": until}
+        if turnovers:
+            period["at_index"] = turnovers[0].index
+        turnovers.insert(0, await read_turnover(client, groups=chart.groups, daily=True, **period))
+    return turnovers
 
 
 def _split(options: ReportOptions) -> tuple[str | None, bool, PeriodOptions]:
