@@ -1,6 +1,6 @@
 """The console's search box. It tries each meaning of a text: 1042 may be an account, an id, a reference or an amount.
 
-Each `read_as_...` method searches for one interpretation, and adds its results to the page as `Part`s.
+Each `read_as_...` method searches for one interpretation, and adds its results to the page as `Section`s.
 
 A *name* is a colon-separated part of an account id, such as `ann` in `wallet:ann:paid`. Its *owner* is the id up to
 that part, here `wallet:ann:`. Each search may use a fraction of the page's search time (`time_share`), so it can end
@@ -49,7 +49,7 @@ _LOOKS_LIKE_DATE: Final = re.compile(
 
 
 @attrs.frozen
-class Part:
+class Section:
     """The results of one interpretation of the search text. The list continues at the page `path` with `query`."""
 
     heading: str
@@ -85,12 +85,12 @@ async def search(visit: Visit) -> Values:
                 await results.read_as_combinations(text, None)
     return {
         "text": text,
-        "parts": [part for part in results.parts if part.found.rows],
-        "unfinished": [part for part in results.parts if part.found.next and not part.found.rows],
-        "searched": [part.heading for part in results.parts if not part.found.next],
+        "sections": [section for section in results.sections if section.found.rows],
+        "unfinished": [section for section in results.sections if section.found.next and not section.found.rows],
+        "searched": [section.heading for section in results.sections if not section.found.next],
         "unread": results.unread,
         # the prefix to which a tenant's searches were narrowed, or ""
-        "within": max((part.found.within for part in results.parts), default=""),
+        "within": max((section.found.within for section in results.sections), default=""),
     }
 
 
@@ -99,14 +99,14 @@ class _Results:
     """Runs the searches for one request, and collects their results."""
 
     visit: Visit
-    parts: list[Part] = attrs.field(factory=list)
+    sections: list[Section] = attrs.field(factory=list)
     unread: list[str] = attrs.field(factory=list)  # hints for the user about text that could not be parsed
     _names: set[str] = attrs.field(factory=set)  # the words of the text that have matched the name of an account
-    _shown: set[str] = attrs.field(factory=set)  # the ids of the payments in `parts`
+    _shown: set[str] = attrs.field(factory=set)  # the ids of the payments in `sections`
 
     @property
     def has_rows(self) -> bool:
-        return any(part.found.rows for part in self.parts)
+        return any(section.found.rows for section in self.sections)
 
     async def read_as_identifier(self, text: str) -> None:
         """Search for the text as a transaction id, an account name or prefix, a reference, and a label."""
@@ -130,7 +130,7 @@ class _Results:
     async def _named_accounts(self, name: str) -> None:
         """Search for accounts by name.
 
-        The results form three parts: the ids that have exactly this name, the other ids that begin with the text,
+        The results form three sections: the ids that have exactly this name, the other ids that begin with the text,
         and the ids with a later name that begins with it. Exact names come first, or the customers 420 to 429 would
         hide the customer 42.
 
@@ -147,12 +147,12 @@ class _Results:
         # The page offers to continue each unfinished search. If `inexact` gets that offer, an empty `exact` needs none.
         if exact.rows or not inexact.timed_out:
             prefixes = [owner for owner in _owners(exact, name) if owner.endswith(":")]
-            self.parts.append(Part("Accounts with this name", "accounts", {"name": f"{name}:"}, exact, prefixes))
+            self.sections.append(Section("Accounts with this name", "accounts", {"name": f"{name}:"}, exact, prefixes))
         with suppress(ValueError, InvalidArgument, NotAllowed):  # an invalid prefix, or one that is denied
             await self._search_accounts(
                 "that begin with this", {"prefix": name}, keep=lambda account: not has_name(account, f"{name}:")
             )
-        self.parts.append(Part("Accounts with a name that begins with this", "accounts", {"name": name}, inexact))
+        self.sections.append(Section("Accounts with a name that begins with this", "accounts", {"name": name}, inexact))
 
     async def _with_whole_name(self, name: str, limit: int) -> Found[Account]:
         """Find the accounts in whose id a colon-separated part equals the name.
@@ -262,7 +262,7 @@ class _Results:
         if named.next:
             others = attrs.evolve(named, rows=[])
             heading = f"Further accounts with the name {name}, whose payments were not searched"
-            self.parts.append(Part(heading, "accounts", {"name": f"{name}:"}, others))
+            self.sections.append(Section(heading, "accounts", {"name": f"{name}:"}, others))
         return bool(owners)
 
     def _is_amount(self, text: str) -> bool:
@@ -284,7 +284,7 @@ class _Results:
                 self.unread.append(str(error))
             return
         await self._search_payments("of this amount", {"amount": text}, day, TOTALS_SHARE)
-        if self.parts[-1].found.timed_out:  # A search for single legs reaches much further back in the same time.
+        if self.sections[-1].found.timed_out:  # A search for single legs reaches much further back in the same time.
             for minor_units in amount.minor_units:  # "21" may be 2100 cents or 21 yen.
                 await self._search_payments(
                     "with a single leg of this amount", {"amount": text, "leg": str(minor_units)}, day
@@ -309,12 +309,12 @@ class _Results:
         found = await find_accounts(
             self.visit.bank, prefix=prefix, labels=labels, keep=keep, limit=PREVIEW_ROWS, time_share=SHARE
         )
-        self.parts.append(Part(f"Accounts {description}", "accounts", query, found, [prefix] if prefix else []))
+        self.sections.append(Section(f"Accounts {description}", "accounts", query, found, [prefix] if prefix else []))
 
     async def _search_payments(
         self, description: str, query: Mapping[str, str], day: date | None = None, time_share: float = SHARE
     ) -> None:
-        """Add a `Part` with the heading "Payments DESCRIPTION". `query` has the filters as URL parameters."""
+        """Add a `Section` with the heading "Payments DESCRIPTION". `query` has the filters as URL parameters."""
         if day is not None:
             description = f"{description} on {day:%A}, {notation.day(day)}"
             query = {**query, "from": str(day), "to": str(day)}
@@ -329,7 +329,7 @@ class _Results:
         new = [payment for payment in found.rows if payment.tx_id not in self._shown]
         self._shown.update(payment.tx_id for payment in new)
         path = "account" if "id" in query else "payments"
-        self.parts.append(Part(heading, path, query, attrs.evolve(found, rows=new)))
+        self.sections.append(Section(heading, path, query, attrs.evolve(found, rows=new)))
 
 
 def _describe(amount: str, words: Sequence[str]) -> str:
