@@ -150,15 +150,15 @@ class AtMost(_Body):
 
 
 # A source of a spend or a target of a waterfall: an account id, or an account with a cap.
-Part = Annotated[
+IdOrCapped = Annotated[
     Annotated[Id, Tag("id")] | Annotated[AtMost, Tag("capped")],
-    Discriminator(lambda part: "capped" if isinstance(part, dict) else "id"),
+    Discriminator(lambda account: "capped" if isinstance(account, dict) else "id"),
 ]
 
 
 class NewWaterfall(_Notes, total=False):
     source: Required[Id]
-    targets: Required[Annotated[list[Part], *_items(1, LEGS_MAX, "The accounts that are paid, in this order.")]]
+    targets: Required[Annotated[list[IdOrCapped], *_items(1, LEGS_MAX, "The accounts that are paid, in this order.")]]
     amount: Required[Amount]
     up_to: Annotated[bool, about("Move as much of the amount as the source has and the targets take.")]
     currency: Currency
@@ -166,7 +166,7 @@ class NewWaterfall(_Notes, total=False):
 
 
 class NewSpend(_Notes, total=False):
-    sources: Annotated[list[Part], *_items(1, LEGS_MAX, "The accounts that pay, in this order.")]
+    sources: Annotated[list[IdOrCapped], *_items(1, LEGS_MAX, "The accounts that pay, in this order.")]
     prefix: Annotated[
         str,
         Field(

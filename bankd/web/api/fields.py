@@ -13,8 +13,10 @@ from bankd.client.toolkit.arguments import moment
 from bankd.types import TIME_NS_MAX
 
 DIGITS: Final = "^-?[0-9]{1,20}$"
-# A day, optionally with an RFC 3339 time of day (`clock`). `part` is the fraction of a second.
-TIME: Final = re.compile(r"\d{4}-\d\d-\d\d(?P<clock>[Tt]\d\d:\d\d:\d\d(?:\.(?P<part>\d{1,9}))?(?:[Zz]|[+-]\d\d:\d\d))?")
+# A day, optionally with an RFC 3339 time of day (`clock`). `fraction` is the fraction of a second.
+TIME: Final = re.compile(
+    r"\d{4}-\d\d-\d\d(?P<clock>[Tt]\d\d:\d\d:\d\d(?:\.(?P<fraction>\d{1,9}))?(?:[Zz]|[+-]\d\d:\d\d))?"
+)
 
 
 def parse_whole(value: object, what: str = "a whole number") -> int:
@@ -41,7 +43,7 @@ def parse_time(value: str) -> date | int:
     if time.year <= 1970:
         return time
     # The datetime has the first six decimals. Add the remaining three.
-    nanoseconds = int((match["part"] or "")[6:].ljust(3, "0"))
+    nanoseconds = int((match["fraction"] or "")[6:].ljust(3, "0"))
     return min(moment("the time", time) + nanoseconds, TIME_NS_MAX)
 
 

@@ -111,7 +111,7 @@ def _arguments(given: Mapping[str, Any]) -> dict[str, Any]:
         arguments["velocity"] = [Limit(**limit) for limit in arguments["velocity"]]
     for name in ("sources", "targets"):
         if name in arguments:
-            arguments[name] = [_with_cap(part) for part in arguments[name]]
+            arguments[name] = [_with_cap(account) for account in arguments[name]]
     if "expires_in_ms" in arguments:
         arguments["expires_in"] = arguments.pop("expires_in_ms")
     if arguments.pop("never_expires", False):
@@ -121,8 +121,8 @@ def _arguments(given: Mapping[str, Any]) -> dict[str, Any]:
     return arguments
 
 
-def _with_cap(part: str | bodies.AtMost) -> str | AtMost:
-    return part if isinstance(part, str) else AtMost(part["account"], part["at_most"])
+def _with_cap(account: str | bodies.AtMost) -> str | AtMost:
+    return account if isinstance(account, str) else AtMost(account["account"], account["at_most"])
 
 
 def _with_sources(given: Mapping[str, Any]) -> dict[str, Any]:

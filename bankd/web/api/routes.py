@@ -176,30 +176,30 @@ def _to_json(operation: Operation, query: Query, result: Any) -> bytes:
     return f"{_encode(answer)}\n".encode()
 
 
-def _complete_balances(part: Any, result: object) -> None:
+def _complete_balances(answer: Any, result: object) -> None:
     """Add the figures that `to_dict` leaves out at their defaults. Those that are unknown or unlimited stay absent."""
     match result:
         case Account():
-            part.update(attributes_json(result, "available", "held", "state"))
+            answer.update(attributes_json(result, "available", "held", "state"))
         case BalanceSum():
-            part.update(attributes_json(result, "available", "held"))
+            answer.update(attributes_json(result, "available", "held"))
         case AccountsPage():
-            for fields, account in zip(part["accounts"], result, strict=True):
+            for fields, account in zip(answer["accounts"], result, strict=True):
                 _complete_balances(fields, account)
         case Sums():
-            for fields, total in zip(part["sums"], result.sums, strict=True):
+            for fields, total in zip(answer["sums"], result.sums, strict=True):
                 _complete_balances(fields, total)
 
 
-def _complete_rows(part: object) -> None:
-    """Add `ok`, `source` and `target` to each row in a part of an answer. `to_dict` does not include them."""
-    if isinstance(part, list):
-        for item in part:
+def _complete_rows(answer: object) -> None:
+    """Add `ok`, `source` and `target` to each row in an answer, at any depth. `to_dict` does not include them."""
+    if isinstance(answer, list):
+        for item in answer:
             _complete_rows(item)
-    elif isinstance(part, dict):
-        if "status" in part:
-            part["ok"] = part["status"] == "COMMITTED_OK"
-        if "to" in part:
-            part["source"], part["target"] = part["from"], part["to"]
-        for name in _WITH_ROWS.intersection(part):
-            _complete_rows(part[name])
+    elif isinstance(answer, dict):
+        if "status" in answer:
+            answer["ok"] = answer["status"] == "COMMITTED_OK"
+        if "to" in answer:
+            answer["source"], answer["target"] = answer["from"], answer["to"]
+        for name in _WITH_ROWS.intersection(answer):
+            _complete_rows(answer[name])
