@@ -56,31 +56,31 @@ async def _first_ahead(
     for tx_id in send_context.ahead:
         if tx_id in waiting:
             continue
-        end_of_chain = await _follow_names(entries, session, tx_id, waiting, failed)
-        if end_of_chain is not None:
-            return end_of_chain
+        last_named = await _follow_names(entries, session, tx_id, waiting, failed)
+        if last_named is not None:
+            return last_named
     return None
 
 
 async def _follow_names(
     entries: Entries[S], session: S, tx_id: str, waiting: set[str], failed: Set[str]
 ) -> SendContext | None:
-    """Follow the references from an entry to the pending entries that it names, and return the last of the chain.
+    """Follow the references from an entry to the pending entries that it names, and return the last one.
 
-    The chain is added to `waiting`. If it reaches an entry that is already in `waiting`, there is a cycle: return None,
-    and add nothing.
+    The entries on the way are added to `waiting`. If one of them is already in `waiting`, there is a cycle: return
+    None, and add nothing.
     """
-    chain: set[str] = set()
+    followed: set[str] = set()
     while True:
-        chain.add(tx_id)
+        followed.add(tx_id)
         send_context = await entries.read_send_context(session, tx_id)
-        named = [other for other in await pending_named(entries, session, send_context.entry) if other not in chain]
+        named = [other for other in await pending_named(entries, session, send_context.entry) if other not in followed]
         if named and not send_context.entry.handler:
             # A refund may overtake a payment whose handler has failed. An entry that changes a hold may not.
             named_holds = requests.named_ids(send_context.entry, requests.HOLD_FIELDS)
             named = [other for other in named if other not in failed or other in named_holds]
         if not named:
-            waiting |= chain
+            waiting |= followed
             return send_context
         if not waiting.isdisjoint(named):
             return None
