@@ -74,7 +74,9 @@ class TransferRow(BatchRow[Transfer]):
         if not _FAST_PATH_TEXTS.issuperset(self.optional):
             return None
         transfer = FastTransfer(self.idempotency_key, self.source, self.target, self.amount, **self.optional)
-        return transfer.call(self)  # This row is the `direct_write`: it has `command` and `read`.
+        # A node in this process skips the encoded request. It applies `self.command()`, and `self.read` then turns the
+        # outcome into the result.
+        return transfer.call(self)
 
     def command(self) -> SubmitTransfers:
         """Return the command for a node in this process, which then need not decode the request (see `DirectWrite`)."""
