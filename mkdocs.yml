@@ -109,6 +109,7 @@ nav:
       - Configuration: docs/reference/configuration.md
       - Readiness and log events: docs/reference/monitoring.md
       - Payment files: docs/reference/payment-files.md
+      - Books and reconciliation: docs/reference/books.md
       - File formats: docs/reference/formats.md
       - Performance: docs/reference/performance.md
       - Changelog: CHANGELOG.md

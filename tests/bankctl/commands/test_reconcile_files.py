@@ -503,7 +503,7 @@ def test_a_returned_debit_or_a_total_does_not_turn_the_negative_debits_round(tot
 
 
 def test_the_rows_with_quotes_in_the_manual_are_read_as_it_says():
-    table = re.findall(r"^\| `(a1;.*)` \| It is (\w+)", (ROOT / "docs/finance/reconcile.md").read_text(), re.MULTILINE)
+    table = re.findall(r"^\| `(a1;.*)` \| It is (\w+)", (ROOT / "docs/reference/books.md").read_text(), re.MULTILINE)
     assert [result for _, result in table] == ["read", "read", "read", "refused"]
     *texts, refused = (f"reference;text;amount;branch\n{row}\nb2;;-30,00;\n" for row, _ in table)
     assert [read(text)[0] for text in texts] == [BOTH] * 3
