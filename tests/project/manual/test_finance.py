@@ -13,6 +13,7 @@ from tests.project.manual.examples import ROOT
 from tests.project.manual.sessions import FILE, Reader
 
 TODAY = "2026-12-02T09:00"
+COMMAND = re.compile(r"^(?:\$ )?(bankctl .*)", re.MULTILINE)
 FILES = {
     "order.csv": "tx_id,transaction,from,to,amount\norder-7,1,ann,shop,38.00\norder-7,1,ann,fees,2.00\n",
 }
@@ -123,6 +124,20 @@ def test_page_shows_what_its_commands_print(name, age, tmp_path, monkeypatch, ti
     assert follow(page, time_machine, age) == page.read_text()
 
 
+def test_started_books_have_the_figures_that_the_page_names(tmp_path, monkeypatch, time_machine):
+    monkeypatch.chdir(tmp_path)
+    page = ROOT / "docs/finance/books.md"
+    step = page.read_text().partition("**4. Compare the balance sheet")[2].partition("\n## ")[0]
+    [command] = COMMAND.findall(step)
+    with Books().nodes() as [server]:
+        reader = reader_of(page, server, time_machine)
+        reader.follow(page.read_text())
+        code, screen = reader.type(command)
+    shown = re.findall(r"^(?:Total Assets|Total Liabilities|  Capital) +(\S+)$", screen, re.MULTILINE)
+    assert (code, shown) == (Exit.OK, re.findall(r"\d+\.\d\d", step))
+    assert "warning" not in screen
+
+
 # For each command of the steps: its exit code, the payees whose rows it calls refunded, and all balances afterwards.
 ACCOUNTS = ("firm", "ann", "ben", "cem", "shop")
 CORRECTIONS = [
@@ -150,18 +165,22 @@ def test_steps_to_undo_a_file_and_pay_it_again_leave_every_balance_right(tmp_pat
         Path(name).write_text(content)
     with Books().nodes() as [server], SyncBankClient(server.address) as bank:
         reader = reader_of(page, server, time_machine)
-        commands = re.findall(r"^(?:\$ )?(bankctl .*)", steps, re.MULTILINE)
-        for command, expected in zip(commands, CORRECTIONS, strict=True):
+        screens = []
+        for command, expected in zip(COMMAND.findall(steps), CORRECTIONS, strict=True):
             code, screen = reader.type(command)
-            refunded = re.findall(r"-> (\w+) [^>]*? move; refunded since", " ".join(screen.split()))
+            screens.append(" ".join(screen.split()))
+            refunded = re.findall(r"-> (\w+) [^>]*? move; refunded since", screens[-1])
             assert (code, refunded, [bank.get_balance(name).balance / 100 for name in ACCOUNTS]) == expected, command
+    # Step 4 warns of Ann's unchanged row, and misses Ben's changed one.
+    assert "`0 still paid`" in steps
+    assert re.match(r"warning: 1 of 2 rows looks like a payment .*; 0 still paid, 1 refunded since", screens[3])
 
 
 def test_steps_also_pay_the_rows_that_an_interrupted_run_never_paid(tmp_path, monkeypatch, time_machine):
     monkeypatch.chdir(tmp_path)
     page = ROOT / "docs/finance/batch.md"
     steps = page.read_text().partition("## Undo a file")[2].partition("\n### ")[0]
-    undo, check, pay = re.findall(r"^\$ (bankctl .*)", steps, re.MULTILINE)
+    undo, check, pay = COMMAND.findall(steps)
     to_copy = re.findall(r"`(.*?)`", "".join(re.findall(r"^\|(.*)\| Copy it", steps, re.MULTILINE)))
     rows = ["firm,ann,10.00", "firm,ben,20.00", "firm,cem,40.00", "firm,shop,80.00", "firm,cem,5.00"]
     Path("salaries.csv").write_text("\n".join(["from,to,amount", *rows]))
