@@ -9,13 +9,10 @@ from typing import Final
 
 from bench.compare import embedded, embedded_calls
 from bench.compare.peers import comparison
-from bench.compare.zones import tables as zones
-from bench.compare.zones.network import ONE_MACHINE
 from bench.harness import page
 from bench.harness.table import markdown, number
 
 COMMAND: Final = "python -m bench.readme"
-ZONES_PLACE: Final = f"{COMMAND} (zones)"
 KEYS: Final = ("one-python-caller", "shared-client", "checkouts", "card-payments", "real-transfers", "real-checkouts")
 COLUMNS: Final = (comparison.OURS, "PostgreSQL", "speedup over PostgreSQL")
 HEAD: Final = (*COLUMNS[:-1], "speedup (min .. max)")
@@ -24,25 +21,17 @@ START_TIME: Final = re.compile(r"(?<=A new process needs \[)[\d.]+(?= s\])")
 
 def with_figures(readme: str, pages: str) -> str:
     """Return the README with the figures that these pages have."""
-    readme = page.with_figures(readme, COMMAND, _main_rows(pages))
-    readme = page.with_figures(readme, ZONES_PLACE, _zones_rows(pages))
+    readme = page.with_figures(readme, COMMAND, _speed_table(pages))
     readme, found = START_TIME.subn(number(_start_s(pages)), readme)
     assert found == 1, "the README's limits must say once how long a new process needs"
     return readme
 
 
-def _main_rows(pages: str) -> str:
+def _speed_table(pages: str) -> str:
     rows, stamp = _first_table(pages, comparison.COMMAND)
     by_title = {row[""]: row for row in rows}
     lines = [[row.title, *_cells(by_title[row.title])] for row in comparison.ROWS if row.key in KEYS]
     return f"{markdown(['', *HEAD], lines)}\n\n{stamp}"
-
-
-def _zones_rows(pages: str) -> str:
-    rows, stamp = _first_table(pages, zones.COMMAND)
-    shown = ONE_MACHINE.name, zones.ZONES.name
-    lines = [[row["layout"], row[""], *_cells(row)] for row in rows if row["layout"] in shown]
-    return f"{markdown(['layout', '', *HEAD], lines)}\n\n{stamp}"
 
 
 def _first_table(pages: str, command: str) -> tuple[list[dict[str, str]], str]:

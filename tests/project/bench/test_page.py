@@ -9,7 +9,6 @@ from bench import readme
 from bench.compare import embedded, embedded_calls
 from bench.compare.peers import comparison
 from bench.compare.peers.system import Measured
-from bench.compare.zones import tables as zones
 from bench.harness import cpu, page
 from bench.harness.table import markdown, number
 from tests import ROOT
@@ -139,13 +138,11 @@ def test_the_readme_gets_its_rows_their_stamp_and_the_start_from_new_tables():
     assert "A new process needs [0.61 s]" in text
 
 
-def test_the_readme_shows_zones_beside_one_machine_with_the_stamp_of_their_run():
-    rows = [[layout.name, "work", "4 (3 .. 5)", "2 (1 .. 3)", "2 (1 .. 4)"] for layout in zones.LOAD_LAYOUTS]
-    figures = f"{markdown(['layout', '', *readme.COLUMNS], rows)}\n\nA stamp."
-    text = readme.with_figures((ROOT / "README.md").read_text(), page.with_figures(manual(), zones.COMMAND, figures))
-    assert (
-        "| one machine | work | 4 | 2 | 2 (1 .. 4) |\n| three zones | work | 4 | 2 | 2 (1 .. 4) |\n\nA stamp." in text
-    )
+def test_the_readme_has_one_table_of_speed():
+    """Tables from two runs give two figures for the same work."""
+    text = (ROOT / "README.md").read_text()
+    assert re.findall(r"<!-- figures of: (.*) -->", text) == [readme.COMMAND]
+    assert len(page.tables_of(page.figures_in(text, readme.COMMAND))) == 1
 
 
 @pytest.mark.parametrize(
