@@ -39,9 +39,7 @@ const NOT_A_VALUE = /(?<![A-Za-z])(undefined|null|NaN)(?![A-Za-z])|\[object \w+\
 
 /** Returns a copy of `value`, an object without other fields than these. A misspelt one would count as left out. */
 export function withFields<T extends object>(name: string, value: T, fields: Fields<T>, ignored: readonly string[] = []): T {
-  // The entries of a Map are no fields, so all options would count as left out.
-  if (types.isMap(value) && value.size > 0) throw new TypeError(`${name} must be an object, not a Map: convert it with Object.fromEntries`);
-  for (const field in object(name, value)) {
+  for (const field in withoutEntries(name, value)) {
     if (!Object.hasOwn(fields, field) && !ignored.includes(field)) {
       throw new TypeError(`${name} cannot have a field "${field}". It can have: ${Object.keys(fields).join(', ')}`);
     }
@@ -59,7 +57,7 @@ export function withFields<T extends object>(name: string, value: T, fields: Fie
 
 /** Returns a copy of an object whose fields are checked later. It has the object's own fields, and those `known` ones that it inherits. */
 export function unchecked<T extends object>(name: string, value: T, known: readonly string[]): T {
-  const fields = new Set([...Object.keys(object(name, value)), ...known.filter((field) => field in value)]);
+  const fields = new Set([...Object.keys(withoutEntries(name, value)), ...known.filter((field) => field in value)]);
   return Object.fromEntries(Array.from(fields, (field) => [field, copyOfField(field, value[field as keyof T])])) as T;
 }
 
@@ -82,19 +80,27 @@ export function object<T>(name: string, value: T): T & object {
   return value;
 }
 
+/** The entries of a Map, a FormData or a URLSearchParams are no fields. All would count as left out, so a capture would take the whole hold. */
+function withoutEntries<T>(name: string, value: T): T & object {
+  const given: T & Partial<Map<unknown, unknown>> & object = object(name, value);
+  const hasEntries = typeof given.get === 'function' && given[Symbol.iterator]?.().next().done === false;
+  if (hasEntries) throw new TypeError(`${name} must be an object, not a ${given.constructor.name}: convert it with Object.fromEntries`);
+  return given;
+}
+
 function isThenable(value: unknown): boolean {
   return typeof (value as Partial<PromiseLike<unknown>> | null | undefined)?.then === 'function';
 }
 
 /**
  * The pairs of an object whose keys the program chooses. A class also has methods and other helpers, so an inherited property counts only if
- * its value `fits`, or is a Promise, which the check of the values then refuses.
+ * its value `fits`, or is a Promise, which the check of the values then refuses. Names with `$` or `_` in front are the internals of an ORM.
  */
 export function pairs(name: string, value: unknown, fits: (inherited: unknown) => boolean): [string, unknown][] {
   const given = object(name, value) as Readonly<Record<string, unknown>>;
   const inheritedKeys = new Set<string>();
   for (let parent = Object.getPrototypeOf(given); parent !== null && parent !== Object.prototype; parent = Object.getPrototypeOf(parent)) {
-    for (const key of Object.getOwnPropertyNames(parent)) if (!Object.hasOwn(given, key)) inheritedKeys.add(key);
+    for (const key of Object.getOwnPropertyNames(parent)) if (!Object.hasOwn(given, key) && !/^[$_]/.test(key)) inheritedKeys.add(key);
   }
   const found = Object.entries(given);
   for (const key of inheritedKeys) {

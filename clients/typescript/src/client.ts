@@ -520,6 +520,8 @@ export class BankClient {
    * `InvalidArgumentError` if the options do not fit the payment, and as `submit` does.
    */
   async reverseTransaction(original: string, options: ReversalOptions = {}): Promise<SentTransaction> {
+    // `updateAccount` takes the id in a third argument. Here it would be dropped, so a retry would refund again.
+    if (arguments[2]?.txId !== undefined) throw new TypeError('txId belongs in the second argument of reverseTransaction, beside the amount');
     return this.#calls.asOneCall(async (caller) => {
       const { request, left } = await this.#refunding(caller, original, options);
       const send = async () => this.submit(await request(), left());

@@ -177,6 +177,16 @@ test('the constructor takes its options once, and refuses a Promise', async () =
 
 test('a Map of options does not refund the whole payment', async () => {
   await assert.rejects(bank.reverseTransaction('order', new Map([['amount', 1n]]) as never), /options must be an object, not a Map/);
+  await assert.rejects(bank.capture('hold', new URLSearchParams('amount=1') as never), /must be an object, not a URLSearchParams/);
+});
+
+test('an id in a third argument of a refund is refused', async () => {
+  await assert.rejects(Reflect.apply(bank.reverseTransaction, bank, ['order', {}, { txId: 'refund' }]), /txId belongs in the second argument/);
+});
+
+test('the inherited internals of a model are no labels', async () => {
+  const labels = Object.assign(Object.create({ $op: null, _state: 'new' }), { tier: 'gold' });
+  assert.deepEqual((await bank.transfer({ ...BILL, labels })).labels, { tier: 'gold' });
 });
 
 test('a getter that returns undefined is refused where money depends on the field', async () => {
