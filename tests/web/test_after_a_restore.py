@@ -1,5 +1,6 @@
 """A bank is restored from an older backup: what its watches and its clients are told, at each door."""
 
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -11,9 +12,11 @@ from bankd.client import Rollback
 from bankd.embedded import open_bank
 from bankd.errors import Exit
 from bankd.web import create_app
+from tests import ROOT
 from tests.bankctl.harness import bankctl
 from tests.client.fake_server import FakeServer
 from tests.web.checked_api import PAYMENT, api_of
+from tests.web.server import serving
 
 
 @pytest.fixture(scope="module")
@@ -58,6 +61,18 @@ def test_bankctl_warns_and_http_has_a_field(restored):
     for api in api_of(create_app(restored.folder, anonymous="read")):
         assert api.get("changes", after=restored.lost)["rollback"] == told
         assert "rollback" not in api.get("changes", after=restored.kept)
+
+
+@pytest.mark.tools
+@pytest.mark.processes
+def test_the_example_of_a_webhook_stops_and_keeps_its_position(restored, tmp_path):
+    (saved := tmp_path / "webhook.position").write_text(restored.lost)
+    with serving(tmp_path, restored.folder) as server:
+        command = [sys.executable, ROOT / "examples/webhook.py", server.url, f"{server.url}/no-receiver"]
+        environment = {**os.environ, "WEBHOOK_SECRET": "s3cret"}
+        ran = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=30)
+    assert (ran.returncode, saved.read_text()) == (1, restored.lost)
+    assert f"undo the changes after {restored.kept}" in ran.stderr
 
 
 def test_a_web_server_answers_503_and_asks_for_its_restart():
