@@ -93,21 +93,23 @@ function isThenable(value: unknown): boolean {
 }
 
 /**
- * The pairs of an object whose keys the program chooses. A class also has methods and other helpers, so an inherited property counts only if
- * its value `fits`, or is a Promise, which the check of the values then refuses. Names with `$` or `_` in front are the internals of an ORM.
+ * The pairs of an object whose keys the program chooses. If it has fields, they are the pairs, because its getters may be helpers.
+ * Otherwise an inherited property counts if its value `fits`, or is a Promise, which the check of the values then refuses. Names with `$` or `_`
+ * in front are the internals of an ORM.
  */
 export function pairs(name: string, value: unknown, fits: (inherited: unknown) => boolean): [string, unknown][] {
   const given = object(name, value) as Readonly<Record<string, unknown>>;
+  const entries = Object.entries(given);
+  if (entries.length > 0) return entries;
   const inheritedKeys = new Set<string>();
   for (let parent = Object.getPrototypeOf(given); parent !== null && parent !== Object.prototype; parent = Object.getPrototypeOf(parent)) {
-    for (const key of Object.getOwnPropertyNames(parent)) if (!Object.hasOwn(given, key) && !/^[$_]/.test(key)) inheritedKeys.add(key);
+    for (const key of Object.getOwnPropertyNames(parent)) if (!/^[$_]/.test(key)) inheritedKeys.add(key);
   }
-  const found = Object.entries(given);
   for (const key of inheritedKeys) {
     const inherited = given[key];
-    if (fits(inherited) || isThenable(inherited)) found.push([key, inherited]);
+    if (fits(inherited) || isThenable(inherited)) entries.push([key, inherited]);
   }
-  return found;
+  return entries;
 }
 
 export function text(name: string, value: unknown): string {

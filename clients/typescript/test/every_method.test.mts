@@ -185,7 +185,7 @@ test('an id in a third argument of a refund is refused', async () => {
 });
 
 test('the inherited internals of a model are no labels', async () => {
-  const labels = Object.assign(Object.create({ $op: null, _state: 'new' }), { tier: 'gold' });
+  const labels = Object.create({ $op: null, _state: 'new', tier: 'gold' });
   assert.deepEqual((await bank.transfer({ ...BILL, labels })).labels, { tier: 'gold' });
 });
 
@@ -210,9 +210,8 @@ test('an unknown field is refused, but a class may have helpers', async () => {
   await assert.rejects(bank.getBalance('ann', { read: { atLeast: 1n, stale: true } as never }), /read must be/);
 });
 
-test('the labels of a class are its fields and its getters of strings', async () => {
+test('the labels of a class are its fields, or else its getters of strings', async () => {
   class Tags {
-    tier = 'gold';
     get region() { return 'eu'; }
     get size() { return 2; }
     describe() {}
@@ -220,7 +219,8 @@ test('the labels of a class are its fields and its getters of strings', async ()
   class LateTags {
     get region() { return Promise.resolve('eu'); }
   }
-  assert.deepEqual((await bank.transfer({ ...BILL, labels: new Tags() as never })).labels, { tier: 'gold', region: 'eu' });
+  assert.deepEqual((await bank.transfer({ ...BILL, labels: new Tags() as never })).labels, { region: 'eu' });
+  assert.deepEqual((await bank.transfer({ ...BILL, labels: Object.assign(new Tags(), { tier: 'gold' }) as never })).labels, { tier: 'gold' });
   await assert.rejects(bank.transfer({ ...BILL, labels: new LateTags() as never }), /label 'region' must be a string/);
   await assert.rejects(bank.reverseTransaction('order', { labels: new Map([['tier', 'gold']]) as never }), /labels must be an object such as/);
 });
