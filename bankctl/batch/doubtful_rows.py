@@ -57,13 +57,14 @@ def check_payments(plan: Plan, source: Source, run: str | None, ledger: Records,
     paid_lines = sorted(line for line, row_id in ids.items() if row_id in recorded and recorded[row_id].ok)
 
     faults = []
+    units = _advice_on_units(source, currencies)
     for doubt in _of_new_rows(unanswered, new_lines, warn):
         flag = _how_to_answer(doubt, currencies)
         if paid_lines:
             if_struck = "leave this row out unless it is still owed" if doubt.cause is Cause.STRUCK else ""
             faults.append(_fault(doubt, UNPAID_ALONE if run else "send the unpaid rows alone", if_struck, flag))
         else:
-            faults.append(_fault_with_edit(doubt, EDITS, source, flag))
+            faults.append(_fault_with_edit(doubt, EDITS, units, flag))
     if faults:
         error = BatchInvalid(faults)
         error.warning = _caution(paid_lines) if paid_lines else ""
@@ -82,7 +83,8 @@ def check_accounts(rows: Sequence[NewAccount], source: Source, ledger: Lookups, 
     existing = {account.account for account in ledger.existing({row.account for row in rows}, None)}
     new_lines = {row.line for row in rows if row.account not in existing}
     if refused := _of_new_rows(doubts, new_lines, warn):
-        raise BatchInvalid([_fault_with_edit(doubt, ACCOUNT_EDITS, source) for doubt in refused])
+        units = _advice_on_units(source, [row.line for row in rows])
+        raise BatchInvalid([_fault_with_edit(doubt, ACCOUNT_EDITS, units) for doubt in refused])
 
 
 def _of_new_rows(doubts: Sequence[Doubt], new_lines: Collection[int], warn: Warn) -> list[Doubt]:
@@ -113,13 +115,18 @@ def _how_to_answer(doubt: Doubt, currencies: Mapping[int, Currency]) -> str:
     return CONFIRM_TOTAL if doubt.cause in (Cause.FORMAT, Cause.SUM) else ""
 
 
-def _fault_with_edit(doubt: Doubt, edits: Mapping[Cause, str], source: Source, flag: str = "") -> Fault:
+def _advice_on_units(source: Source, lines: Collection[int]) -> str:
+    """Advise --units minor only if each line shows cents. It would pay 30.00 for a cell that shows 3000.00."""
+    in_cents = {doubt.line for doubt in source.doubts if doubt.cause is Cause.FORMAT and doubt.display.literal_decimals}
+    are_all_cents = source.units != "minor" and in_cents.issuperset(lines)
+    return "if all amounts of the file are cents, add --units minor" if are_all_cents else ""
+
+
+def _fault_with_edit(doubt: Doubt, edits: Mapping[Cause, str], units: str, flag: str = "") -> Fault:
     """Return the fault of a row whose file may still be changed. `flag` is the advice for a file that is right."""
     if doubt.fault:
         return Fault(doubt.line, doubt.fault)
-    may_be_cents = doubt.cause is Cause.FORMAT and doubt.display.literal_decimals and source.units != "minor"
-    units = "if all amounts of the file are cents, add --units minor" if may_be_cents else ""
-    return _fault(doubt, edits[doubt.cause], units, flag)
+    return _fault(doubt, edits[doubt.cause], units if doubt.cause is Cause.FORMAT else "", flag)
 
 
 def _fault(doubt: Doubt, *advice: str) -> Fault:

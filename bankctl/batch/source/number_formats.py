@@ -13,7 +13,7 @@ shown as they are.
 import operator
 import re
 from collections.abc import Callable, Mapping, Sequence
-from functools import lru_cache
+from functools import cache
 from typing import Final
 from unicodedata import category, normalize
 
@@ -21,8 +21,6 @@ import attrs
 
 from bankd.base.text.currency_signs import CURRENCY_NAMES, is_known_sign
 from bankd.types import Currency
-
-REMEMBERED_FORMATS: Final = 256  # Excel allows about that many custom formats in a workbook.
 
 # A spreadsheet writes the currency of its own country as a literal. These are the symbols in the locale data of
 # LibreOffice, Windows and CLDR that `currency_signs` does not know, without their points and spaces. CCC is
@@ -33,15 +31,17 @@ LOCAL_SYMBOLS: Final = frozenset(
     IR£ J$ KM kn KSh Ksh Kz Le Lek Lekë LS Ls Lt MAD man MK mk MOP$ MTn NAf Nfk Nu Qar RD$ RF RSD S/ SFr SIT Sk so'm
     soʻm SR Ssh TL TMT TSh TT$ UM USh VT WS$ Z$ öS $b $U Δρχ грн ден дин ДИН КМ лв ман МДен р РСД руб смн сом сўм դր ლ
     ብር ናቕፋ रु रू नेरू ரூ රු บาท ကျပ်
-    ریال أم جس جم دأ دإ دا دب دت دج دع دك دل دم رس رع رق ري لس لل ރ
+    fr Kr Lei Rf RMB NIS Дин \\ ريال ریال أم جس جم دأ دإ دا دب دت دج دع دك دل دم رس رع رق ري لس لل ރ
     """.split()  # noqa: SIM905 - a list would take a line for each symbol
 )
 # These letters are currencies only before the number. After it, K, L and m may mean thousands, lakhs and millions.
 LEADING_SYMBOLS: Final = frozenset({"E", "G", "K", "L", "M", "m", "N$", "P", "Q", "T$"})
 # These symbols may also mean credit, debit or a scale. So each is a currency only for accounts with this code.
 AMBIGUOUS_SYMBOLS: Final = {
-    "C": "SVC", "D": "GMD", "Db": "STN", "DT": "TND", "K": "MMK", "L": "MDL", "m": "TMT", "S": "SOS",
+    "C": "SVC", "D": "GMD", "Db": "STN", "DT": "TND", "G": "HTG", "K": "MMK", "L": "MDL", "m": "TMT",
+    "S": "SOS",
 }  # fmt: skip
+NOT_CODES: Final = ("CFA", "NIS", "RMB")  # These symbols look like codes, but the accounts have XOF, ILS or CNY.
 FRACTIONS_OF_CURRENCIES: Final = frozenset("¢₥₰")  # Unicode counts cents, mills and pfennigs as currencies.
 
 _COMPARISONS: Final[Mapping[str, Callable[[float, float], bool]]] = {
@@ -124,7 +124,7 @@ def display_of(code: str, value: float | str) -> Display:
     return _display_of_section(section, allows_marks=value < 0 and section != _section_for(-value, sections))
 
 
-@lru_cache(REMEMBERED_FORMATS)
+@cache  # A command reads one workbook, so its formats bound this cache and the next.
 def _sections_of(code: str) -> tuple[Section, ...]:
     sections: list[Section] = []
     section = Section()
@@ -145,7 +145,7 @@ def _sections_of(code: str) -> tuple[Section, ...]:
 
 def _sign_in_brackets(symbol: str, locale: str | None) -> str | None:
     """Return the currency of [$€-407] if it is well-known, or that of [$AED], which is how Excel writes any code."""
-    is_code = not locale and re.fullmatch("[A-Z]{3}", symbol)
+    is_code = not locale and re.fullmatch("[A-Z]{3}", symbol) and symbol not in NOT_CODES
     return symbol if is_code else _known_sign("".join(_words_of(symbol)))
 
 
@@ -164,7 +164,7 @@ def _section_for(value: float, sections: Sequence[Section]) -> Section:
     return _GENERAL
 
 
-@lru_cache(REMEMBERED_FORMATS)
+@cache
 def _display_of_section(section: Section, *, allows_marks: bool) -> Display:
     """Judge the number of a section, and the literals before and after it. `allows_marks` accepts any words."""
     parts = _AROUND_NUMBER.fullmatch(section.pattern)

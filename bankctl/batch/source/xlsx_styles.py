@@ -63,7 +63,8 @@ def read_styles(parts: Parts) -> list[Style]:
         elif (parent, name) == ("font", "strike"):
             is_struck = strikes(attributes)
         elif name == "font":
-            if parent == "fonts":
+            # Some programs wrap a font in `AlternateContent`. Of its versions, the fallback counts.
+            if parent in ("fonts", "Fallback"):
                 struck_fonts.append(is_struck)
             is_struck = False
         elif (parent, name) == ("cellStyleXfs", "xf"):
@@ -72,7 +73,8 @@ def read_styles(parts: Parts) -> list[Style]:
             named_style = int(attributes.get("xfId", 0))
             inherited_font = fonts_of_named_styles[named_style] if 0 <= named_style < len(fonts_of_named_styles) else 0
             references.append((int(attributes.get("numFmtId", 0)), int(attributes.get("fontId", inherited_font))))
-    formats = {one: _number_format(one, codes) for one in {format_id for format_id, _ in references}}
+    used_ids = {format_id for format_id, _ in references}
+    formats = {format_id: _number_format(format_id, codes) for format_id in used_ids}
     struck = {font for font, has_line in enumerate(struck_fonts) if has_line}
     return [Style(formats[format_id], font in struck) for format_id, font in references]
 

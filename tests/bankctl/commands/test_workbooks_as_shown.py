@@ -72,6 +72,7 @@ def test_cents_are_paid_as_they_show_with_minor_units(ask, bank, code):
 
 def test_minor_units_are_advised_only_for_cents(ask, bank):
     assert "--units" not in ask("batch -", stdin=payroll(2.5, (1900, DEBIT))).err
+    assert "--units" not in ask("batch -", stdin=payroll((1250, CENTS), (3000, "0.00"))).err
 
 
 def test_no_total_accepts_a_percentage(ask, bank):
@@ -105,6 +106,17 @@ def test_struck_row_is_refused_whatever_the_total(ask, bank):
             "-:3: from: cell A3 is struck through (delete the row if it is cancelled or was paid, or retype the cell; "
             "remove the formatting only if the row is still owed)"
         ]
+
+
+def test_font_with_alternate_content_counts_once(ask, bank):
+    bold = "<font><b/></font>"
+    wrapped = f"<AlternateContent><Choice>{bold}</Choice><Fallback>{bold}</Fallback></AlternateContent>"
+    fonts = f"<fonts><font/>{wrapped}<font><strike/></font></fonts>"
+    rows = [HEADER, ["firm", "ann", '<c s="1"><v>2.5</v></c>'], ["firm", "ben", '<c s="2"><v>3.5</v></c>']]
+    parts = parts_of(rows)
+    parts["xl/styles.xml"] = f'<styleSheet>{fonts}<cellXfs><xf/><xf fontId="1"/><xf fontId="2"/></cellXfs></styleSheet>'
+    ran = ask("batch -", stdin=zipped(parts))
+    assert ("cell C2" in ran.err, "cell C3 is struck through" in ran.err, paid(bank)) == (False, True, [0, 0])
 
 
 STYLES = """<styleSheet>
