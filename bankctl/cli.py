@@ -114,7 +114,7 @@ def as_utf8(word: str) -> str:
 
 def complete(typed: Sequence[str], printer: Printer) -> Exit:
     """Print the candidates for shell completion, one per line. `typed` has the words after "bankctl"."""
-    from bankctl.commands.completion import candidates
+    from bankctl.commands.program.completion import candidates
 
     printer.raw("".join(f"{word}\n" for word in candidates(GRAMMAR, typed)))
     return Exit.OK

@@ -100,7 +100,7 @@ GLOBAL_FLAGS: Final = (
 COMPLETION: Final = Command(
     ("completion",),
     "print the completion script of a shell",
-    "bankctl.commands.completion:completion",
+    "bankctl.commands.program.completion:completion",
     ("completion bash > ~/.local/share/bash-completion/completions/bankctl", "completion fish | source"),
     (Argument("shell", "SHELL", "bash, zsh or fish", one_of(SHELLS), offers=SHELLS),),
     ignores=(*REMOTE, "--output", "--excel"),

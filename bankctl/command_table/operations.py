@@ -264,7 +264,7 @@ OPERATOR_COMMANDS: Final = (
     Command(
         ("context", "add"),
         "save a cluster's addresses, its CA, and your token or certificate",
-        "bankctl.commands.contexts:add",
+        "bankctl.commands.program.contexts:add",
         ("context add bank --endpoints 10.0.0.1:7401 --ca ca.pem --token-file -", "context add local"),
         (CONTEXT,),
         (
@@ -280,7 +280,7 @@ OPERATOR_COMMANDS: Final = (
     Command(
         ("context", "use"),
         "use a saved context from now on",
-        "bankctl.commands.contexts:use",
+        "bankctl.commands.program.contexts:use",
         ("context use bank", "context use default"),
         (CONTEXT,),
         about="The context `default` always exists and is empty, so only flags and environment variables apply.",
@@ -289,14 +289,14 @@ OPERATOR_COMMANDS: Final = (
     Command(
         ("context", "list"),
         "list the saved contexts",
-        "bankctl.commands.contexts:list_all",
+        "bankctl.commands.program.contexts:list_all",
         ("context list", "context list -o json"),
         ignores=REMOTE,
     ),
     Command(
         ("context", "remove"),
         "remove a saved context",
-        "bankctl.commands.contexts:remove",
+        "bankctl.commands.program.contexts:remove",
         ("context remove bank", "context remove bank -q"),
         (CONTEXT,),
         ignores=REMOTE,

@@ -102,7 +102,7 @@ def choose_form(arguments: Sequence[str], given: Collection[str]) -> Command:
     # Remove the default of --reference, so that the parser refuses an empty value. With an unset shell variable,
     # `--reference "$REF"` would otherwise count as no filter, and more payments would be refunded.
     flags = [attrs.evolve(flag, default=None) if flag.word == REFERENCE.word else flag for flag in COMMON_FLAGS]
-    run = "bankctl.commands.payments.undo:reverse_selected"
+    run = "bankctl.commands.reverse.undo:reverse_selected"
     return attrs.evolve(REVERSE, run=run, arguments=(), flags=(*flags, *SELECTION_FLAGS), timeout_s=None)
 
 
@@ -116,7 +116,7 @@ def _refuse(flags: Sequence[Flag], given: Collection[str], why: str) -> None:
 REVERSE: Final = Command(
     ("reverse",),
     "refund a payment, a part of it, or many payments",
-    "bankctl.commands.payments.refunds:reverse",
+    "bankctl.commands.reverse.refunds:reverse",
     (
         "reverse order-7 --amount 12.50 --payer ann --pro-rata --tx-id refund-7",
         "reverse --label job=7 --since 2026-11-01",

@@ -279,7 +279,7 @@ CLOSE_ACCOUNT: Final = Command(
 ADD_CURRENCY: Final = Command(
     ("currency", "add"),
     "add a currency, or name the default one",
-    "bankctl.commands.books.settings:add_currency",
+    "bankctl.commands.books.closed_periods:add_currency",
     ("currency add JPY --exponent 0", "currency add EUR --default"),
     (CODE,),
     (*NEW_CURRENCY_FLAGS, *IRREVERSIBLE),
@@ -293,7 +293,7 @@ one of these days is refused. This cannot be undone. The last day must have ende
 CLOSE_PERIOD: Final = Command(
     ("period", "close"),
     "close a month, so that its statements never change",
-    "bankctl.commands.books.settings:close_period",
+    "bankctl.commands.books.closed_periods:close_period",
     ("period close 2026-11 --confirm", "period close 2026-12-15 --dry-run"),
     (PERIOD,),
     (TX_ID, *IRREVERSIBLE),

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from bankctl.command_table import COMMANDS, GRAMMAR
-from bankctl.commands.completion import SCRIPTS, candidates
+from bankctl.commands.program.completion import SCRIPTS, candidates
 from tests.bankctl.harness import bankctl
 
 TOP = [

@@ -11,8 +11,8 @@ import pytest
 from bankctl.batch.cell_reading import Reading
 from bankctl.batch.payment_file import to_value
 from bankctl.command_table import COMMANDS
-from bankctl.commands.payments.refunds import reverse
 from bankctl.commands.payments.transfers import transfer
+from bankctl.commands.reverse.refunds import reverse
 from bankd.client import Transfer, TransferRequest
 from bankd.client.bank_operations import BankOperations
 from bankd.client.refunds.operations import RefundOperations

@@ -6,10 +6,10 @@ rolling upgrade, when every node runs the new release. --dry-run and --confirm s
 
 from typing import Final
 
-from bankctl.commands.forecast import Forecast, should_proceed
 from bankctl.printing.columns import INT, Column
 from bankctl.printing.output import Record
 from bankctl.session.command_context import CommandContext, Stopwatch
+from bankctl.session.forecast import Forecast, should_proceed
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Exit
 

@@ -1,1 +1,1 @@
-"""The commands that send transfers and transactions, and pay them back."""
+"""The commands that send transfers and transactions, and look them up."""

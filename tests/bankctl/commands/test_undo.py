@@ -5,7 +5,7 @@ import shlex
 
 import pytest
 
-from bankctl.commands.payments import undo
+from bankctl.commands.reverse import undo
 from bankd.client import SyncBankClient, legs
 from bankd.client.payments import undo as library
 from bankd.client.payments.row_cache import RowCache

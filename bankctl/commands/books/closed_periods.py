@@ -8,7 +8,6 @@ from datetime import date, timedelta
 
 import attrs
 
-from bankctl.commands.forecast import Forecast, should_proceed
 from bankctl.commands.payments.legs import TypedLeg, make_legs
 from bankctl.commands.payments.sending import before_sending, id_conflict, refused_before
 from bankctl.commands.payments.transactions import send_transaction, try_legs
@@ -16,6 +15,7 @@ from bankctl.errors import HINTS_BY_REASON, CommandFailed, Failure, failure_of
 from bankctl.ledger.causes import cause
 from bankctl.ledger.currencies import Currencies
 from bankctl.session.command_context import CommandContext
+from bankctl.session.forecast import Forecast, should_proceed
 from bankd.client import Leg, Transaction, TransactionRequest, legs
 from bankd.errors import Code, Exit, IdConflict
 from bankd.types import DEFAULT_CURRENCY, LegKind

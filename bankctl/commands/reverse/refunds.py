@@ -14,9 +14,9 @@ from typing import Any, Final, TypeVar
 import attrs
 
 from bankctl.commands.payments import transactions
-from bankctl.commands.payments.refund_wording import FlagAdviser, plan_listing
 from bankctl.commands.payments.sending import before_sending, id_conflict, was_sent
 from bankctl.commands.payments.transfers import find, not_recorded, send_once
+from bankctl.commands.reverse.refund_wording import FlagAdviser, plan_listing
 from bankctl.errors import CommandFailed, failure_of, message_of, usage
 from bankctl.ledger.causes import LOOK_S
 from bankctl.ledger.currencies import Currencies, read_amount

@@ -1,0 +1,1 @@
+"""The commands about bankctl itself: `context`, `completion` and `version`."""
