@@ -17,10 +17,8 @@ from bankctl.command_table import COMPLETE, GRAMMAR
 from bankctl.command_table.ignored_flags import ignored_flags
 from bankctl.errors import EXPECTED_ERRORS, failure_of_exception
 from bankctl.parsing.parser import HelpRequest, Invocation, parse, wants_json
-from bankctl.printing.columns import TEXT, Column
-from bankctl.printing.output import Format, Host, Printer, Record
+from bankctl.printing.output import Format, Host, Printer
 from bankctl.session.command_context import CommandContext, may_create_bank
-from bankd import __version__
 from bankd.base.terminal.output import discard_output, prepare_streams
 from bankd.base.terminal.terminal import END_SIGNALS
 from bankd.errors import Exit
@@ -124,12 +122,6 @@ def show_help(request: HelpRequest, printer: Printer) -> Exit:
     from bankctl.parsing.help import help_text
 
     printer.page(help_text(GRAMMAR, request.subject))
-    return Exit.OK
-
-
-def version(context: CommandContext) -> Exit:
-    """Print the version of bankctl."""
-    context.printer.record(Record((Column("version", TEXT),), {"version": __version__}, f"bankctl {__version__}"))
     return Exit.OK
 
 

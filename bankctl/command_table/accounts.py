@@ -153,7 +153,7 @@ LIST_ACCOUNTS: Final = Command(
 LIST_CURRENCIES: Final = Command(
     ("currency", "list"),
     "list the currencies and their decimals",
-    "bankctl.commands.accounts.account:list_currencies",
+    "bankctl.commands.accounts.currencies:list_currencies",
     ("currency list", "currency list -o json"),
     (),
     (READ,),

@@ -109,7 +109,7 @@ COMPLETION: Final = Command(
 VERSION: Final = Command(
     ("version",),
     "show the version of bankctl",
-    "bankctl.cli:version",
+    "bankctl.commands.program.version:version",
     ("version", "version -o json"),
     ignores=REMOTE,
 )

@@ -93,7 +93,7 @@ object storage, export to a local folder and copy that."""
 LIST_PERIODS: Final = Command(
     ("period", "list"),
     "list the closed periods",
-    "bankctl.commands.payments.transactions:list_periods",
+    "bankctl.commands.books.closed_periods:list_periods",
     ("period list", "period list -o json"),
     (),
     (READ,),

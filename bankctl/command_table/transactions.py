@@ -248,7 +248,7 @@ releases anything. If it is interrupted, run it again: it releases the holds tha
 UPDATE_ACCOUNT: Final = Command(
     ("account", "update"),
     "change the bounds, state, limits or labels of an account",
-    "bankctl.commands.payments.transactions:update_account",
+    "bankctl.commands.accounts.account_update:update_account",
     (
         "account update ann --floor=-500.00 --ceiling 10000.00",
         "account update eve --state frozen --velocity out/day=1000.00",
@@ -266,7 +266,7 @@ UPDATE_ACCOUNT: Final = Command(
 CLOSE_ACCOUNT: Final = Command(
     ("account", "close"),
     "close an account",
-    "bankctl.commands.payments.transactions:close_account",
+    "bankctl.commands.accounts.account_update:close_account",
     ("account close bob", "account close bob --sweep-to ann"),
     (ACCOUNT,),
     (
@@ -279,7 +279,7 @@ CLOSE_ACCOUNT: Final = Command(
 ADD_CURRENCY: Final = Command(
     ("currency", "add"),
     "add a currency, or name the default one",
-    "bankctl.commands.books.closed_periods:add_currency",
+    "bankctl.commands.accounts.currencies:add_currency",
     ("currency add JPY --exponent 0", "currency add EUR --default"),
     (CODE,),
     (*NEW_CURRENCY_FLAGS, *IRREVERSIBLE),
@@ -432,7 +432,7 @@ HOLD_WRITES: Final = (
     Command(
         ("hold", "reserve"),
         "reserve money of several accounts, one after the other",
-        "bankctl.commands.payments.spending:reserve",
+        "bankctl.commands.holds.reservations:reserve",
         (
             "hold reserve --prefix ann: revenue 50.00 --tx-id job-9",
             "hold reserve --from gift --from ann shop 97.00 --expires-in 1h",
@@ -444,7 +444,7 @@ HOLD_WRITES: Final = (
     Command(
         ("hold", "settle"),
         "pay a part of a reservation, and release the rest",
-        "bankctl.commands.payments.spending:settle",
+        "bankctl.commands.holds.reservations:settle",
         ("hold settle job-9 12.00 --tx-id job-9-done", "hold settle job-9 0"),
         (
             Argument("reservation", "RESERVATION", "the id of a `hold reserve`"),

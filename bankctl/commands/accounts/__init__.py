@@ -1,1 +1,1 @@
-"""The commands that open, show and list accounts."""
+"""The commands `account`, `balance` and `currency`: open, change, show and list accounts and their currencies."""

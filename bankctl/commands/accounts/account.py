@@ -1,4 +1,4 @@
-"""The commands `account create`, `account show`, `currency list` and `balance`.
+"""The commands `account create`, `account show` and `balance`.
 
 The keyword arguments of each command are its flags, as command_table/accounts.py declares them. `account_list` shares
 the output columns, and the classes for a point in the past. A `rare` column is printed only if the result has a value
@@ -27,7 +27,6 @@ from bankctl.printing.columns import (
     CURRENCY,
     INT,
     MONEY,
-    SMALL_INT,
     TEXT,
     TIME,
     USER_LABELS,
@@ -41,7 +40,7 @@ from bankctl.printing.columns import (
     to_the_millisecond,
 )
 from bankctl.printing.limits import USES, use_text
-from bankctl.printing.output import Listing, Record
+from bankctl.printing.output import Record
 from bankctl.session.command_context import CommandContext, Stopwatch
 from bankd.base.text.times import local_time, rfc3339
 from bankd.client import Account, Balance, BalanceSum
@@ -83,7 +82,6 @@ LATER_COLUMNS: Final = (
 )
 LISTED: Final = (*FIRST_COLUMNS, *LATER_COLUMNS)
 SHOWN: Final = (*FIRST_COLUMNS, Column("index", INT), *LATER_COLUMNS)
-CURRENCIES: Final = (Column("code", WORD), Column("exponent", SMALL_INT), Column("is_default", YES_NO, "DEFAULT"))
 MOMENT: Final = (  # the fields of `PastMoment`, for a balance in the past
     Column("after_index", INT, in_table=False),
     Column("before", TIME, in_table=False),
@@ -232,13 +230,6 @@ class DatedMoment(PastMoment):
         if self.is_far_end:
             return f"by value date with no end ({self.zone})"
         return f"by value date before {local_time(self.before or 0, self.zone).date()} ({self.zone})"
-
-
-def list_currencies(context: CommandContext, *, read: ReadMode) -> Exit:
-    found = context.bank.list_currencies(read=read, timeout_s=context.left_s())
-    rows: list[Row] = [{**attrs.asdict(currency), "code": currency.code or None} for currency in found]
-    context.printer.listing(Listing("currencies", CURRENCIES, rows))
-    return Exit.OK
 
 
 def balance(

@@ -1,24 +1,19 @@
-"""`period close` and `currency add`. Neither can be undone, so both can preview their effect with a dry run.
-
-Each command defines a `preview` function, which describes the effect. `should_proceed` calls it only for --dry-run or
---confirm. The change itself is a transaction with one leg.
-"""
+"""`period close` and `period list`. Closing a period cannot be undone, so that command has a dry run."""
 
 from datetime import date, timedelta
+from typing import Final
 
-import attrs
-
-from bankctl.commands.payments.legs import TypedLeg, make_legs
-from bankctl.commands.payments.sending import before_sending, id_conflict, refused_before
-from bankctl.commands.payments.transactions import send_transaction, try_legs
-from bankctl.errors import HINTS_BY_REASON, CommandFailed, Failure, failure_of
-from bankctl.ledger.causes import cause
-from bankctl.ledger.currencies import Currencies
+from bankctl.commands.payments.sending import require_acceptance
+from bankctl.commands.payments.transactions import send_transaction
+from bankctl.printing.columns import INT, TIME, WORD, Column, Row
+from bankctl.printing.output import Listing
 from bankctl.session.command_context import CommandContext
 from bankctl.session.forecast import Forecast, should_proceed
-from bankd.client import Leg, Transaction, TransactionRequest, legs
-from bankd.errors import Code, Exit, IdConflict
-from bankd.types import DEFAULT_CURRENCY, LegKind
+from bankd.client import Transaction, legs
+from bankd.errors import Exit
+from bankd.types import ReadMode
+
+PERIODS: Final = (Column("last_day", WORD), Column("time", TIME, "CLOSED"), Column("index", INT))
 
 
 def close_period(
@@ -48,57 +43,8 @@ def close_period(
     return send_transaction(context, tx_id, send)
 
 
-def add_currency(
-    context: CommandContext,
-    *,
-    code: str,
-    exponent: int | None,
-    default: bool,
-    dry_run: bool,
-    confirm: bool | None,
-    yes: bool,
-) -> Exit:
-    """Add a currency with `exponent` decimals, or with `default`, give `code` to the bank's default currency."""
-
-    def preview() -> Forecast:
-        [(leg, _)] = built_legs
-        require_acceptance(context, leg, None)
-        if any(currency.code == code for currency in Currencies(context).existing()):
-            return Forecast(f"The bank has {code} already.", changes=False)
-        if default:
-            return Forecast(
-                f"This names the default currency {code}, with {DEFAULT_CURRENCY.exponent} decimals, and cannot be "
-                f"undone. All accounts that were opened without a currency then have {code}."
-            )
-        return Forecast(
-            f"This adds the currency {code} with {exponent} decimals, and cannot be undone. Its decimals never change."
-        )
-
-    typed = TypedLeg(LegKind.CURRENCY, {"code": code, "exponent": exponent, "default": default})
-    built_legs = make_legs(context, "currency add", [typed], None)
-    if not should_proceed(context, preview, dry_run=dry_run, confirm=confirm, yes=yes):
-        return Exit.OK
-    resume_hint = "run the same command again: a currency is added at most once"
-    return send_transaction(
-        context, None, lambda sent_id: try_legs(context, built_legs, sent_id), resume_hint=resume_hint
-    )
-
-
-def require_acceptance(context: CommandContext, leg: Leg, tx_id: str | None) -> None:
-    """Have a node decide the leg in a dry run. Raises CommandFailed or BankError if it would not take effect."""
-    with before_sending("transaction", tx_id):
-        dry_result = context.bank.dry_run([TransactionRequest([leg], tx_id)], timeout_s=context.left_s())
-    if dry_result.denied:
-        reason, message = "PERMISSION_DENIED", "this caller may not do this"
-        hint = HINTS_BY_REASON[reason].text()
-        raise CommandFailed(Failure(Exit.NOT_ALLOWED, Code.PERMISSION_DENIED, reason, message, hint))
-    [result] = dry_result.results
-    assert isinstance(result, Transaction), "the result of a TransactionRequest"
-    if isinstance(result.error, IdConflict):
-        raise id_conflict(result.error, "transaction")
-    if result.error is not None:
-        why = cause(result.legs[0]) or result.error
-        failure = attrs.evolve(failure_of(result.error), exit=Exit.REFUSED)
-        if result.repeated:
-            raise refused_before(failure, f"transaction {result.tx_id} was refused", result.time_ns, f": {why}")
-        raise CommandFailed(attrs.evolve(failure, message=f"this would be refused: {why}", hint="nothing was sent"))
+def list_periods(context: CommandContext, *, read: ReadMode) -> Exit:
+    closed = context.bank.list_closed_periods(read=read, timeout_s=context.left_s())
+    rows: list[Row] = [{"last_day": str(one.last_day), "time": one.time_ns, "index": one.index} for one in closed]
+    context.printer.listing(Listing("periods", PERIODS, rows))
+    return Exit.OK

@@ -11,12 +11,14 @@ from typing import Final
 
 import attrs
 
-from bankctl.errors import CommandFailed, Failure, failure_of
+from bankctl.errors import HINTS_BY_REASON, CommandFailed, Failure, failure_of
+from bankctl.ledger.causes import cause
 from bankctl.printing.columns import to_the_millisecond
 from bankctl.session.command_context import CommandContext
 from bankd.base.text.refusal_text import text_of
 from bankd.base.text.shell import shell_word
-from bankd.errors import TRY_LATER, BankError, IdConflict, TransferRefused
+from bankd.client import Leg, Transaction, TransactionRequest
+from bankd.errors import TRY_LATER, BankError, Code, Exit, IdConflict, TransferRefused
 
 # An id conflict lists the fields that differ by the ledger's names. This maps them to the names on the command line.
 # Fields that are not listed have the same name in both.
@@ -101,3 +103,23 @@ def refused_before(failure: Failure, what: str, time_ns: int, why: str = "") -> 
             metadata={**failure.metadata, "time": refused_at, "repeated": "true"},
         )
     )
+
+
+def require_acceptance(context: CommandContext, leg: Leg, tx_id: str | None) -> None:
+    """Have a node decide the leg in a dry run. Raises CommandFailed or BankError if it would not take effect."""
+    with before_sending("transaction", tx_id):
+        dry_result = context.bank.dry_run([TransactionRequest([leg], tx_id)], timeout_s=context.left_s())
+    if dry_result.denied:
+        reason, message = "PERMISSION_DENIED", "this caller may not do this"
+        hint = HINTS_BY_REASON[reason].text()
+        raise CommandFailed(Failure(Exit.NOT_ALLOWED, Code.PERMISSION_DENIED, reason, message, hint))
+    [result] = dry_result.results
+    assert isinstance(result, Transaction), "the result of a TransactionRequest"
+    if isinstance(result.error, IdConflict):
+        raise id_conflict(result.error, "transaction")
+    if result.error is not None:
+        why = cause(result.legs[0]) or result.error
+        failure = attrs.evolve(failure_of(result.error), exit=Exit.REFUSED)
+        if result.repeated:
+            raise refused_before(failure, f"transaction {result.tx_id} was refused", result.time_ns, f": {why}")
+        raise CommandFailed(attrs.evolve(failure, message=f"this would be refused: {why}", hint="nothing was sent"))

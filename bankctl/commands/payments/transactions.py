@@ -1,4 +1,4 @@
-"""Send and print one transaction. Also the commands `submit`, `account update`, `account close` and `period list`.
+"""`submit`, and the code that sends and prints one transaction.
 
 A transaction is a list of "legs", such as transfers or changes of settings, that take effect atomically. Other commands
 share `send_transaction`. A result is "repeated" if its id was recorded before this command, so that nothing changed
@@ -22,9 +22,9 @@ from typing import Any, Final
 
 import attrs
 
-from bankctl.commands.payments.legs import MadeLeg, TypedLeg, make_legs, parse_legs
+from bankctl.commands.payments.legs import MadeLeg, make_legs, parse_legs
 from bankctl.commands.payments.sending import before_sending, begin, id_conflict, refused_before, send_again, was_sent
-from bankctl.errors import CommandFailed, failure_of, how_to_extend, usage
+from bankctl.errors import CommandFailed, failure_of, how_to_extend
 from bankctl.ledger.causes import LOOK_S, cause, expired_source_notes, find_background, unusable_funds_notes
 from bankctl.ledger.outcomes import STATUS, WORDS, action, named_values, optional_columns, outcome, row_of
 from bankctl.ledger.rows import (
@@ -56,7 +56,7 @@ from bankd.base.text.shell import shell_command
 from bankd.client import Transaction, Transfer
 from bankd.client.toolkit.causes import Background, refused_words
 from bankd.errors import BankError, Exit, IdConflict, TransferRefused
-from bankd.types import LegKind, ReadMode, Reason
+from bankd.types import LegKind, Reason
 
 # A transaction is printed as one record with the columns HEAD, and then a row for each leg with the columns LEGS.
 # Tables omit a column with `in_table=False`, and a narrow one moves those with `below_if_narrow` below the row.
@@ -104,7 +104,6 @@ LEG_COLUMNS: Final = (
 # Newer columns go at the end, so that no released column moves. These are for paying from several sources and for
 # expiring credit (spending), for filling several targets in turn (waterfall), and for card payments.
 LEGS: Final = (*LEG_COLUMNS, *SPENDING_COLUMNS, *WATERFALL_COLUMNS, *CARD_COLUMNS)
-PERIODS: Final = (Column("last_day", WORD), Column("time", TIME, "CLOSED"), Column("index", INT))
 
 
 def submit(
@@ -132,41 +131,6 @@ def submit(
     if irreversible and wants_confirmation(context, confirm=confirm, yes=yes):
         ask_user(context, *irreversible)
     shared = {"memo": memo, "reference": reference, "value_date": value_date, "labels": label}
-    return send_transaction(context, tx_id, lambda sent_id: try_legs(context, built_legs, sent_id, **shared))
-
-
-def update_account(context: CommandContext, *, tx_id: str | None, memo: str, **values: object) -> Exit:
-    return send_legs(context, "account update", [TypedLeg(LegKind.UPDATE, values)], tx_id, memo=memo)
-
-
-def close_account(
-    context: CommandContext, *, account: str, sweep_to: str | None, sweep_expired: bool, tx_id: str | None
-) -> Exit:
-    if sweep_to == account:
-        raise usage("--sweep-to names the account that is to be closed", "name another one")
-    if sweep_expired and sweep_to is None:
-        raise usage("--sweep-expired needs --sweep-to", "name the account that takes the ended credit")
-
-    def send(sent_id: str) -> Transaction:
-        return context.bank.close_account(
-            account, sweep_to=sweep_to, sweep_expired=sweep_expired, tx_id=sent_id, timeout_s=context.left_s()
-        )
-
-    return send_transaction(context, tx_id, send)
-
-
-def list_periods(context: CommandContext, *, read: ReadMode) -> Exit:
-    closed = context.bank.list_closed_periods(read=read, timeout_s=context.left_s())
-    rows: list[Row] = [{"last_day": str(one.last_day), "time": one.time_ns, "index": one.index} for one in closed]
-    context.printer.listing(Listing("periods", PERIODS, rows))
-    return Exit.OK
-
-
-def send_legs(
-    context: CommandContext, command: str, typed: Sequence[TypedLeg], tx_id: str | None, **shared: Any
-) -> Exit:
-    with before_sending("transaction", tx_id):
-        built_legs = make_legs(context, command, typed, tx_id)
     return send_transaction(context, tx_id, lambda sent_id: try_legs(context, built_legs, sent_id, **shared))
 
 

@@ -1,0 +1,13 @@
+"""`version`: print the release of bankctl."""
+
+from bankctl.printing.columns import TEXT, Column
+from bankctl.printing.output import Record
+from bankctl.session.command_context import CommandContext
+from bankd import __version__
+from bankd.errors import Exit
+
+
+def version(context: CommandContext) -> Exit:
+    """Print the version of bankctl."""
+    context.printer.record(Record((Column("version", TEXT),), {"version": __version__}, f"bankctl {__version__}"))
+    return Exit.OK
