@@ -1,16 +1,32 @@
-"""The table of all commands of bankctl, with their arguments, flags and help texts.
+"""The table of all commands of bankctl. The parser, --help, completion and docs/reference/bankctl.md are made from it.
 
-To add a command, define it in the module for its subject, give it its place in `COMMANDS`, and write its function. The
-parser, --help, completion and docs/reference/bankctl.md are made from the table.
+The table mirrors `bankctl.commands`. Each *subject* has a module here, which declares its commands, and a folder of the
+same name there, which implements them: holds.py and commands/holds/. All commands with the same first word belong to
+one subject. The modules `*_flags` have what several subjects share. Every start of bankctl imports the whole table, so
+the table only names the functions, and does not import them.
+
+A `Command` takes its words, its summary, its implementation as "module:function", two examples, its arguments and its
+flags, in that order. The `_ABOUT` texts are the long descriptions in --help. A `Flag` takes its spelling, its help
+text, the placeholder of its value, the value's parser, the default, and the values for shell completion, in that order.
+parsing/command_types.py has the other attributes, and docs/internals/development.md the steps to add a command.
 """
 
 from typing import Final
 
-from bankctl.command_table import accounts, common, history, payments, transactions
-from bankctl.command_table.backup import BACKUP_COMMANDS
-from bankctl.command_table.books import BOOKS_COMMANDS
-from bankctl.command_table.operations import OPERATOR_COMMANDS
-from bankctl.command_table.reverse import REVERSE
+from bankctl.command_table import (
+    accounts,
+    backup,
+    batch,
+    bench,
+    books,
+    cluster,
+    history,
+    holds,
+    payments,
+    program,
+    reverse,
+)
+from bankctl.command_table.global_flags import GLOBAL_FLAGS
 from bankctl.parsing.command_types import Grammar, Group
 
 # The command groups, such as `bankctl account`. Each has its path, its summary and two examples for --help.
@@ -75,35 +91,39 @@ COMPLETE: Final = "__complete"  # called by the completion scripts
 # The help and the reference list the commands in this order.
 COMMANDS: Final = (
     accounts.CREATE_ACCOUNT,
-    transactions.UPDATE_ACCOUNT,
-    transactions.CLOSE_ACCOUNT,
+    accounts.UPDATE_ACCOUNT,
+    accounts.CLOSE_ACCOUNT,
     accounts.IMPORT_ACCOUNTS,
     accounts.SHOW_ACCOUNT,
     accounts.LIST_ACCOUNTS,
-    transactions.ADD_CURRENCY,
+    accounts.ADD_CURRENCY,
     accounts.LIST_CURRENCIES,
-    transactions.CLOSE_PERIOD,
-    history.LIST_PERIODS,
+    books.CLOSE_PERIOD,
+    books.LIST_PERIODS,
     accounts.BALANCE,
     history.HISTORY,
-    history.STATEMENT,
+    books.STATEMENT,
     history.WATCH,
     history.EXPORT,
     payments.TRANSFER,
-    transactions.SPEND,
-    transactions.WATERFALL,
-    transactions.SUBMIT,
-    *transactions.HOLD_WRITES,
-    payments.LIST_HOLDS,
-    payments.SHOW_HOLD,
-    REVERSE,
+    payments.SPEND,
+    payments.WATERFALL,
+    payments.SUBMIT,
+    *holds.HOLD_WRITES,
+    holds.LIST_HOLDS,
+    holds.SHOW_HOLD,
+    reverse.REVERSE,
     payments.STATUS,
-    payments.BATCH,
-    *BOOKS_COMMANDS,
-    *OPERATOR_COMMANDS,
-    *BACKUP_COMMANDS,
-    common.COMPLETION,
-    common.VERSION,
+    batch.BATCH,
+    *books.BOOKS_COMMANDS,
+    *cluster.CLUSTER_COMMANDS,
+    *backup.SNAPSHOT_COMMANDS,
+    cluster.AUDIT,
+    bench.RUN_BENCH,
+    *program.CONTEXT_COMMANDS,
+    *backup.BACKUP_COMMANDS,
+    program.COMPLETION,
+    program.VERSION,
 )
 
-GRAMMAR: Final = Grammar(COMMANDS, GROUPS, common.GLOBAL_FLAGS, TASKS, GUESSES)
+GRAMMAR: Final = Grammar(COMMANDS, GROUPS, GLOBAL_FLAGS, TASKS, GUESSES)

@@ -1,16 +1,25 @@
-"""Declare the arguments, flags and help of the commands for accountants: `report`, `reconcile` and `seal`.
-
-A `Command` takes its words, its summary, its implementation as "module:function", two examples, its arguments and its
-flags, in that order (see parsing/command_types.py). The `_ABOUT` texts are the long descriptions in --help.
-"""
+"""Declare the commands for accountants: `statement`, `report`, `reconcile`, `period` and `seal`."""
 
 from typing import Final
 
 import attrs
 
-from bankctl.command_table.read_flags import FILE, FILE_FLAGS, MONTH, ORDERS, PREFIX, READ, TIMEZONE
+from bankctl.command_table.read_flags import (
+    ACCOUNT,
+    FILE,
+    FILE_FLAGS,
+    MONTH,
+    ORDERS,
+    PREFIX,
+    READ,
+    SINCE,
+    TIMEZONE,
+    UNTIL,
+    WIDE,
+)
+from bankctl.command_table.write_flags import IRREVERSIBLE, TX_ID
 from bankctl.parsing.command_types import Argument, Command, Flag
-from bankctl.parsing.values import one_of, parse_code, parse_count, parse_heading, to_headings
+from bankctl.parsing.values import one_of, parse_code, parse_count, parse_heading, parse_last_day, to_headings
 from bankd.base.text.moments import parse_moment
 
 BACKUP: Final = Flag("--backup", "read this backup instead of a cluster", "FILE")
@@ -202,4 +211,70 @@ BOOKS_COMMANDS: Final = (
         about=SEAL_CHECK_ABOUT,
         timeout_s=None,
     ),
+)
+
+STATEMENT_ABOUT: Final = """\
+Begins with the opening balance and ends with the closing balance. Each line has the balance after it. A negative
+amount is money that the account paid. Refusals and holds move no money, so they are not listed, but the captures of
+a hold are. Times are shown in --timezone, with their offset. JSON keeps `time`, `since` and `until` in UTC, and adds
+`local_time` and `timezone`.
+
+With --by value-date, a transfer without a value date counts on the day on which it was recorded, in --timezone. A
+later transfer may be dated back into any open period. So this statement names its log index, and --at-index prints
+the same statement again. The statement of a closed period never changes, with one exception: if the default currency
+gets a code later, the statement shows that code."""
+STATEMENT: Final = Command(
+    ("statement",),
+    "list what changed the balance of an account in a month",
+    "bankctl.commands.books.statement:statement",
+    (
+        "statement acct1 --month 2026-11 --by value-date",
+        "statement acct1 --month 2026-11 --timezone Europe/Zurich -o csv",
+    ),
+    (ACCOUNT,),
+    (
+        MONTH,
+        SINCE,
+        UNTIL,
+        attrs.evolve(
+            TIMEZONE, summary="time zone of the period and of the times that are shown, such as Europe/Zurich"
+        ),
+        Flag(
+            "--by",
+            "time or value-date: what decides the period and the order of a transfer",
+            "ORDER",
+            one_of(ORDERS),
+            default="time",
+            offers=ORDERS,
+        ),
+        Flag("--at-index", "with --by value-date: only what was recorded up to this log index", "INDEX", parse_count),
+        WIDE,
+        READ,
+    ),
+    about=STATEMENT_ABOUT,
+    timeout_s=None,
+)
+
+PERIOD: Final = Argument("day", "PERIOD", "a month such as 2026-11, or a last day such as 2026-11-15", parse_last_day)
+PERIOD_ABOUT: Final = """\
+Closes the period and all days before it. From then on their statements never change: a transfer with a value date on
+one of these days is refused. This cannot be undone. The last day must have ended in every time zone, which it has at
+12:00 UTC of the next day. Only an admin may close a period, and the cluster needs version 9."""
+CLOSE_PERIOD: Final = Command(
+    ("period", "close"),
+    "close a month, so that its statements never change",
+    "bankctl.commands.books.closed_periods:close_period",
+    ("period close 2026-11 --confirm", "period close 2026-12-15 --dry-run"),
+    (PERIOD,),
+    (TX_ID, *IRREVERSIBLE),
+    about=PERIOD_ABOUT,
+)
+
+LIST_PERIODS: Final = Command(
+    ("period", "list"),
+    "list the closed periods",
+    "bankctl.commands.books.closed_periods:list_periods",
+    ("period list", "period list -o json"),
+    (),
+    (READ,),
 )

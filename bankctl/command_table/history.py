@@ -1,29 +1,11 @@
-"""Declare the arguments, flags and help of `history`, `statement`, `watch`, `export` and `period list`.
-
-A `Command` takes its words, its summary, its implementation as "module:function", two examples, its arguments and its
-flags, in that order (see parsing/command_types.py). The `_ABOUT` texts are the long descriptions in --help.
-"""
+"""Declare `history`, `watch` and `export`."""
 
 from typing import Final
 
 import attrs
 
-from bankctl.command_table.read_flags import (
-    FILE_FORMATS,
-    MONTH,
-    ORDERS,
-    PREFIX,
-    READ,
-    SINCE,
-    TIMEZONE,
-    UNTIL,
-    WIDE,
-)
-from bankctl.command_table.transactions import (
-    ACCOUNT,
-    CURRENCY,
-    LABEL,
-)
+from bankctl.command_table.read_flags import FILE_FORMATS, PREFIX, READ, SINCE, TIMEZONE, UNTIL, WIDE
+from bankctl.command_table.write_flags import CURRENCY, LABEL
 from bankctl.parsing.command_types import Argument, Command, Flag
 from bankctl.parsing.values import (
     KINDS,
@@ -45,16 +27,6 @@ KIND: Final = Flag(
     offers=KINDS,
     collect=to_kinds,
 )
-STATEMENT_ABOUT: Final = """\
-Begins with the opening balance and ends with the closing balance. Each line has the balance after it. A negative
-amount is money that the account paid. Refusals and holds move no money, so they are not listed, but the captures of
-a hold are. Times are shown in --timezone, with their offset. JSON keeps `time`, `since` and `until` in UTC, and adds
-`local_time` and `timezone`.
-
-With --by value-date, a transfer without a value date counts on the day on which it was recorded, in --timezone. A
-later transfer may be dated back into any open period. So this statement names its log index, and --at-index prints
-the same statement again. The statement of a closed period never changes, with one exception: if the default currency
-gets a code later, the statement shows that code."""
 HISTORY_ABOUT: Final = """\
 The oldest transfer comes first. With an account, each line has its balance after the transfer. The list ends with
 what was recorded when the command began. A transfer must meet all conditions. --text reads every transfer, so in a
@@ -90,15 +62,6 @@ tools such as DuckDB or Spark. This is much faster, and a later run adds what is
 and takes no flag that selects rows or columns. The folder's file system must have locks and atomic renames. For
 object storage, export to a local folder and copy that."""
 
-LIST_PERIODS: Final = Command(
-    ("period", "list"),
-    "list the closed periods",
-    "bankctl.commands.books.closed_periods:list_periods",
-    ("period list", "period list -o json"),
-    (),
-    (READ,),
-)
-
 HISTORY: Final = Command(
     ("history",),
     "list the transfers of an account, or of all",
@@ -131,38 +94,6 @@ HISTORY: Final = Command(
         READ,
     ),
     about=HISTORY_ABOUT,
-    timeout_s=None,
-)
-
-STATEMENT: Final = Command(
-    ("statement",),
-    "list what changed the balance of an account in a month",
-    "bankctl.commands.books.statement:statement",
-    (
-        "statement acct1 --month 2026-11 --by value-date",
-        "statement acct1 --month 2026-11 --timezone Europe/Zurich -o csv",
-    ),
-    (ACCOUNT,),
-    (
-        MONTH,
-        SINCE,
-        UNTIL,
-        attrs.evolve(
-            TIMEZONE, summary="time zone of the period and of the times that are shown, such as Europe/Zurich"
-        ),
-        Flag(
-            "--by",
-            "time or value-date: what decides the period and the order of a transfer",
-            "ORDER",
-            one_of(ORDERS),
-            default="time",
-            offers=ORDERS,
-        ),
-        Flag("--at-index", "with --by value-date: only what was recorded up to this log index", "INDEX", parse_count),
-        WIDE,
-        READ,
-    ),
-    about=STATEMENT_ABOUT,
     timeout_s=None,
 )
 

@@ -8,7 +8,7 @@ the command itself warns.
 from collections.abc import Iterator
 from datetime import datetime
 
-from bankctl.command_table.operations import REMOTE
+from bankctl.command_table.global_flags import REMOTE
 from bankctl.parsing.parser import EXPORT, Invocation
 from bankctl.parsing.values import url_settings
 

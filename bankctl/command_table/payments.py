@@ -1,79 +1,86 @@
-"""Declare the arguments, flags and help of `transfer`, `status`, `batch`, `hold list` and `hold show`.
+"""Declare `transfer`, `spend`, `waterfall`, `submit` and `status`.
 
-A `Command` takes its words, its summary, its implementation as "module:function", two examples, its arguments and its
-flags, in that order (see parsing/command_types.py). The `_ABOUT` texts are the long descriptions in --help.
+`LEGS` is the grammar of what `submit` takes in each --leg. A leg is written like the command that does the same alone,
+so the two share their arguments and flags.
 """
 
 from typing import Final
 
 import attrs
 
-from bankctl.command_table.operations import CONFIRMING
-from bankctl.command_table.read_flags import (
-    BATCH_DRY_RUN,
-    FILE,
-    FILE_FLAGS,
-    READ,
-    TIMEZONE,
-)
-from bankctl.command_table.transactions import (
-    HOLD,
+from bankctl.command_table.accounts import CODE, NEW_CURRENCY_FLAGS, NEW_LABEL, SETTINGS
+from bankctl.command_table.books import PERIOD
+from bankctl.command_table.holds import ADDED_TO_HOLD, HOW_TO_CAPTURE, HOW_TO_HOLD, LATER_EXPIRY, PART_OF_HOLD
+from bankctl.command_table.read_flags import ACCOUNT, READ
+from bankctl.command_table.write_flags import (
+    AMOUNT,
+    CAPS,
+    CONFIRM,
+    CURRENCY,
+    FROM,
     HOW_TO_PAY,
     LABEL,
     MEMO,
+    METADATA_FLAGS,
+    MULTI_SOURCE_FLAGS,
     PAYMENT,
     REFERENCE,
-    TO_CEILING,
+    TO,
+    TX_ID,
     VALUE_DATE,
+    YES,
 )
-from bankctl.parsing.command_types import Argument, Command, Flag
-from bankctl.parsing.values import (
-    one_of,
-    parse_count,
-    parse_run,
-)
+from bankctl.parsing.command_types import Argument, Command, Flag, Grammar, Group
+from bankctl.parsing.values import check_balance
 
-HOLDS_ABOUT: Final = """\
-A hold is due from its expiry time until the ledger has ended it, which usually takes less than a second. It still
-counts as held, and cannot be captured. Ended holds are in `bankctl history --kind hold`, and `bankctl hold show`
-says how one ended."""
+TO_CEILING: Final = Flag("--to-ceiling", "move as much as TO can take below its ceiling, at most AMOUNT")
+
 TX_ID_ABOUT: Final = (
     "The id is an idempotency key: it moves money once. With --tx-id it is safe to run the same command again."
 )
-KEEP_DATES: Final = Flag("--keep-dates", "for an export: if a payment has no value date, use the day it was recorded")
-DATE_ORDERS: Final = ("day-first", "month-first")
-BATCH_ABOUT: Final = """\
-The header of a file names its columns: from, to, amount, and optionally tx_id, memo, reference, reverses, currency,
-value_date, labels and transaction. Files saved by spreadsheets or Windows programs are accepted. All rows are
-checked before the first is sent, and a value with two possible meanings is refused. Rows with the same value in the
-column transaction take effect together, or not at all. Workbooks need the extra `xlsx`, and Parquet files the extra
-`parquet`.
+SPEND_ABOUT: Final = """\
+Each account gives what it has available, until AMOUNT is reached. If they have too little in total, nothing moves. A
+closed or expired account gives nothing. The payment is one transaction, with a leg for each account. Several
+accounts need cluster version 10.
 
-Amounts have the decimals of their accounts' currency, and may have its symbol or code. JSON has minor units:
-{"from":"a","to":"b","amount":1250}. In Parquet, whole numbers and floats need --units, and accounts and ids must be
-text. No amount is rounded, so a float with more than 15 digits is refused.
+With --prefix, the account that expires first pays first, and those without an expiry follow in the order of their
+ids. End the prefix with a separator, because ann also selects anna:paid. With --tx-id it is safe to run the same
+command again, even if the prefix selects other accounts by then."""
+WATERFALL_ABOUT: Final = """\
+Each account takes what fits below its ceiling, and the rest goes on to the next. So a debt, which is a balance below
+0 with the ceiling 0, is never overpaid. If money is left after the last account, or if FROM has too little, nothing
+moves. The payment is one transaction, with a leg for each account, and needs cluster version 11. With --tx-id it is
+safe to run the same command again."""
+SUBMIT_ABOUT: Final = """\
+The legs run in order, and all take effect or none. A refusal names the leg and the cause, and the exit code is 1.
+With --tx-id it is safe to run the same command again. Words within a leg are quoted as in a shell. These are the
+kinds of legs:
 
-Name each file with --batch-id, which needs cluster version 7. If a dry run refuses any row, nothing is sent, and you
-can correct the file. Otherwise the bank records the list under that id. From then on the same list continues where
-it stopped, and any other list is refused. Under a new id, rows without a tx_id are new payments, even if they are
-identical to earlier rows. So to correct a file that was sent, send only its unpaid rows under a new id.
+`transfer FROM TO AMOUNT` takes --currency, --up-to, --to-ceiling and --force like the command, and --reverses TX_ID.
+With --up-to and --sweep it moves only what FROM has above 0.
 
-A row without an id gets one that is computed from all payments of the file, from --batch-id or --run, and from
---id-prefix. The name and the prefix may have 75 bytes together. **Without --batch-id, a file without ids pays all its
-rows again if you edit it. It also does if you change one of these flags.** Only a file that was begun without a prefix
-keeps its ids when you add one.
+`hold FROM TO AMOUNT`, `extend HOLD [AMOUNT]`, `capture HOLD [AMOUNT]` and `release HOLD [AMOUNT]` work like the
+commands of `bankctl hold`, and take --expires-in, --keep-open, --beyond-hold, --from, --to, --currency, --up-to and
+--force as those do. Among several legs, a hold has the id of its leg: the first leg of --tx-id order-7 places
+order-7#1, which a later leg may name.
 
-A row gets a warning if a payment in the last 40 days has the same accounts and amount. A file that was clearly paid
-before is refused. This check reads about 3,000 payments, or three for every ten rows of a larger file. With
---confirm, or with fewer than 5,000 rows, it may keep reading for a second.
+With --continues, a transfer or a hold asks only for what the legs before it have left open, as in `bankctl spend`.
+The leg before it needs --up-to, and the same TO and AMOUNT: --leg "transfer gift shop 97 --up-to" --leg "transfer
+ann shop 97 --continues". In a waterfall, the leg before it has --to-ceiling and the same FROM instead. --at-most
+AMOUNT caps one leg of either chain.
 
-A dry run needs only permission to read, and warns if your token may not send the file. A tenant needs permission to
-send it. The dry run checks 1,000 rows at a time, and says if the bank changed in between. With --read stale, a row
-that was just paid may show as `would be committed`.
+`open ACCOUNT` takes --currency, --floor, --ceiling, --state, --velocity, --spend-until and --label. With --exist-ok,
+an account that exists in this currency stays as it is.
 
-In JSON and CSV results, `group` is the row's value in the column transaction, and `cause_row` is the row that got
-the transaction refused. In JSON, `exceeded` names the velocity limit that refused a row, and `repeated` marks a row
-that was decided before. A dry run adds `refunded`, the amount of the row that was paid back."""
+`update ACCOUNT` takes --floor, --ceiling, --state, --velocity, --spend-until and --label.
+
+`check ACCOUNT` refuses the transaction unless --balance-min, --balance-max, --available-min and --available-max are
+met after the legs before it. What is available is the balance above the floor, less what is held, and at least 0. So
+--available-min 0 can never fail: to refuse an overdrawn account, use --balance-min 0.
+
+`currency CODE` takes --exponent or --default. `close_period PERIOD` works like `bankctl period close`.
+
+Each leg may have its own --memo, --reference and --value-date."""
 
 TRANSFER: Final = Command(
     ("transfer",),
@@ -93,32 +100,59 @@ TRANSFER: Final = Command(
     about=TX_ID_ABOUT,
 )
 
-LIST_HOLDS: Final = Command(
-    ("hold", "list"),
-    "list the holds that are open or due, sorted by id",
-    "bankctl.commands.holds:list_open",
-    ("hold list", "hold list ann -o csv"),
-    (Argument("account", "ACCOUNT", "only holds from or to this account", required=False),),
-    (
-        Flag("--after", "list only holds after this one", "HOLD", default=""),
-        Flag("--limit", "list at most this many (default: all)", "COUNT", parse_count),
-        READ,
-    ),
-    about=HOLDS_ABOUT,
-    timeout_s=None,
+SPEND: Final = Command(
+    ("spend",),
+    "pay from several accounts, one after the other",
+    "bankctl.commands.payments.spending:spend",
+    ("spend --from ann:promo --from ann:paid revenue 30.00", "spend --prefix ann: revenue 30.00 --tx-id job-8"),
+    (TO, AMOUNT),
+    MULTI_SOURCE_FLAGS,
+    about=SPEND_ABOUT,
 )
 
-SHOW_HOLD: Final = Command(
-    ("hold", "show"),
-    "show what a hold still holds, or how it ended",
-    "bankctl.commands.holds:show",
-    ("hold show stay-4", "hold show order-7#1 -o json"),
-    (HOLD,),
-    (READ,),
-    about=(
-        "Lists the hold with its captures, releases and expiry. In CSV and JSON lines, each of these rows has the "
-        "state of the hold as hold_state.\nThe exit code is 1 if the hold was refused, and 3 if it is not recorded."
+WATERFALL: Final = Command(
+    ("waterfall",),
+    "pay several debts, one after the other",
+    "bankctl.commands.payments.spending:waterfall",
+    (
+        "waterfall cards 250.00 --to loan:7:fees --to loan:7:principal",
+        "waterfall ann 80.00 --to fees --to loan --at-most fees=5.00 --up-to",
     ),
+    (FROM, AMOUNT),
+    (
+        Flag("--to", "an account that is paid; repeat it for each, in the order of payment", "ACCOUNT", collect=tuple),
+        attrs.evolve(CAPS, summary="a cap for one of these accounts, such as loan:7:fees=5.00; may be repeated"),
+        Flag("--up-to", "move as much as FROM has and the accounts take, at most AMOUNT"),
+        TX_ID,
+        attrs.evolve(CURRENCY, summary="the currency of the payment (default: that of FROM)"),
+        *METADATA_FLAGS,
+    ),
+    about=WATERFALL_ABOUT,
+)
+
+SUBMIT: Final = Command(
+    ("submit",),
+    "make an atomic transaction of several legs",
+    "bankctl.commands.payments.transactions:submit",
+    (
+        'submit --leg "transfer ann shop 97" --leg "transfer ann fees 3"',
+        'submit --tx-id new-7 --leg "open eve" --leg "transfer ext eve 5.00"',
+    ),
+    (),
+    (
+        Flag("--leg", "one leg; repeat it for each, up to 1,000", "LEG", collect=tuple),
+        TX_ID,
+        attrs.evolve(MEMO, summary="text that is kept with each leg that has none of its own"),
+        REFERENCE,
+        VALUE_DATE,
+        LABEL,
+        attrs.evolve(
+            CONFIRM,
+            summary="ask first if a leg adds a currency or closes a period; a context can make this the default",
+        ),
+        YES,
+    ),
+    about=SUBMIT_ABOUT,
 )
 
 STATUS: Final = Command(
@@ -131,57 +165,36 @@ STATUS: Final = Command(
     about="The exit code is 0 if it was committed, 1 if it was refused, and 3 if it is not recorded.",
 )
 
-BATCH: Final = Command(
-    ("batch",),
-    "send the transfers of a file",
-    "bankctl.commands.batch.command:batch",
-    ("batch pay.csv --batch-id pay-2026-11 --confirm", "batch pay.txt --batch-id rent-12 --format jsonl -o csv"),
-    (FILE,),
-    (
-        *FILE_FLAGS,
-        Flag("--from", "the account that pays, if the file has no `from` column", "ACCOUNT"),
-        Flag("--batch-id", "idempotency key of the whole file: it pays one list of payments, once", "ID", parse_run),
-        Flag("--run", "pay a file without ids again, once for each name; --batch-id is safer", "NAME", parse_run),
-        *CONFIRMING,
-        Flag(
-            "--expect-total",
-            'refuse a file with another total, such as 3900.00; for several currencies repeat it, as in "1630 JPY"',
-            "AMOUNT",
-            collect=tuple,
+
+def _leg(kind: str, arguments: tuple[Argument, ...], *flags: Flag) -> Command:
+    """Declare the syntax of one kind of --leg. A leg is only parsed, so it has no summary and no function."""
+    return Command((kind,), "", "", SUBMIT.examples, arguments, (*flags, MEMO, REFERENCE, VALUE_DATE))
+
+
+_CHECKS: Final = ("--balance-min", "--balance-max", "--available-min", "--available-max")
+# A "chain" is a run of legs that together move one amount, from several sources or to several targets.
+_CHAIN_FLAGS: Final = (Flag("--continues", ""), Flag("--at-most", "an amount", "AMOUNT"))
+LEGS: Final = Grammar(
+    commands=(
+        _leg(
+            "transfer",
+            PAYMENT,
+            *HOW_TO_PAY,
+            TO_CEILING,
+            *_CHAIN_FLAGS,
+            Flag("--sweep", ""),
+            Flag("--reverses", "a transfer's id", "TX_ID", default=""),
         ),
-        Flag("--expect-rows", "refuse a file with another number of payments", "COUNT", parse_count),
-        Flag(
-            "--date-order",
-            "day-first or month-first: how to read value dates such as 03/11/2026 and 30.11.26",
-            "ORDER",
-            one_of(DATE_ORDERS),
-            offers=DATE_ORDERS,
-        ),
-        attrs.evolve(LABEL, summary="give each row this label, as the column labels does; may be repeated"),
-        Flag("--skip-zero-rows", "leave out the rows with the amount 0, as if the file did not have them"),
-        Flag(
-            "--refuse-lookalikes",
-            "refuse a file if a row is a possible duplicate of a payment of the last 40 days, or if that cannot be "
-            "ruled out in 10 s",
-        ),
-        Flag("--allow-lookalikes", "pay a file although it is a possible duplicate of one that was paid"),
-        Flag(
-            "--force-expired",
-            "for an export: force the payments from accounts with a spend_until, which may have passed since; needs "
-            "a manager's permissions",
-        ),
-        Flag(
-            "--keep-forced",
-            "for an export: force the payments that were forced, and all captures; needs a manager's permissions",
-        ),
-        KEEP_DATES,
-        Flag("--keep-days", "an older name of --keep-dates", same_as=KEEP_DATES.word),
-        attrs.evolve(
-            TIMEZONE, summary="with --keep-dates: the time zone of your books, such as Europe/Zurich", needs=KEEP_DATES
-        ),
-        BATCH_DRY_RUN,
-        attrs.evolve(READ, summary=f"with --dry-run: {READ.summary}", needs=BATCH_DRY_RUN),
+        _leg("hold", PAYMENT, *HOW_TO_HOLD, *_CHAIN_FLAGS),
+        _leg("extend", ADDED_TO_HOLD, LATER_EXPIRY),
+        _leg("capture", PART_OF_HOLD, *HOW_TO_CAPTURE),
+        _leg("release", PART_OF_HOLD),
+        _leg("open", (ACCOUNT,), CURRENCY, *SETTINGS, LABEL, Flag("--exist-ok", "")),
+        _leg("update", (ACCOUNT,), *SETTINGS, NEW_LABEL),
+        _leg("check", (ACCOUNT,), *(Flag(word, "an amount", "AMOUNT", check_balance) for word in _CHECKS)),
+        _leg("currency", (CODE,), *NEW_CURRENCY_FLAGS),
+        _leg("close_period", (PERIOD,)),
     ),
-    about=BATCH_ABOUT,
-    timeout_s=None,
+    groups=(Group((), "", SUBMIT.examples),),  # only the root group, which has no words
+    global_flags=(),
 )

@@ -1,8 +1,4 @@
-"""Declare the flags that several commands share: the read consistency, time ranges, and how to parse an input file.
-
-A `Flag` takes its spelling, its help text, the placeholder of its value, the value's parser, the default, and the
-values for shell completion (`offers`), in that order. `collect` makes a flag repeatable, and combines its values.
-"""
+"""Declare what several subjects share for reads: the account, the consistency, times, and how to parse a file."""
 
 from typing import Final
 
@@ -15,6 +11,7 @@ READS: Final = ("linearizable", "stale", "bounded:", "at-least:")  # what shell 
 # The values of --by: a transfer counts when it was recorded, or on its value date.
 ORDERS: Final = ("time", "value-date")
 
+ACCOUNT: Final = Argument("account", "ACCOUNT", "the account's id")
 READ: Final = Flag(
     "--read",
     "linearizable, stale, bounded:TIME or at-least:INDEX, which sees the write at INDEX unless a restore has lost it",

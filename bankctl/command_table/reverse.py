@@ -1,4 +1,4 @@
-"""Declare the arguments, flags and help of `reverse`, which has two forms.
+"""Declare `reverse`, which has two forms.
 
 `reverse TX_ID` refunds one payment. Without TX_ID, the command refunds a "selection": all payments that match filters
 such as --label. The help shows the flags of both forms. The parser calls `choose_form`, which narrows the command to
@@ -10,9 +10,8 @@ from typing import Final
 
 import attrs
 
-from bankctl.command_table.operations import YES
 from bankctl.command_table.read_flags import SINCE, TIMEZONE, UNTIL
-from bankctl.command_table.transactions import CURRENCY, LABEL, MEMO, REFERENCE, VALUE_DATE
+from bankctl.command_table.write_flags import CURRENCY, LABEL, MEMO, REFERENCE, VALUE_DATE, YES
 from bankctl.errors import usage
 from bankctl.parsing.command_types import Argument, Command, Flag
 from bankctl.parsing.values import check_amount, parse_code_or_default

@@ -14,8 +14,7 @@ import pytest
 
 from bankctl.cli import run
 from bankctl.command_table import COMMANDS, GRAMMAR
-from bankctl.command_table.common import GLOBAL_FLAGS
-from bankctl.command_table.operations import REMOTE
+from bankctl.command_table.global_flags import GLOBAL_FLAGS, REMOTE
 from bankctl.commands.bench.load_generator import Load
 from bankctl.commands.cluster import members, top
 from bankctl.commands.cluster import status as cluster

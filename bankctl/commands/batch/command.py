@@ -93,7 +93,7 @@ def batch(
     read: ReadMode,
     **flags: Unpack[FileFlags],
 ) -> Exit:
-    """Run the command. The keyword arguments are its flags, as command_table/payments.py declares them.
+    """Run the command. The keyword arguments are its flags, as command_table/batch.py declares them.
 
     First it parses the file, and builds a plan. With --dry-run it plans at one fixed log index, and then prints what
     would happen. Otherwise it plans in `prepare`, and continues in `admit_and_send`.

@@ -17,7 +17,7 @@ from typing import Any, Final, NamedTuple
 
 import attrs
 
-from bankctl.command_table.transactions import LEGS
+from bankctl.command_table.payments import LEGS
 from bankctl.errors import CommandFailed, Failure, usage
 from bankctl.ledger.currencies import READS, Currencies, read_amount
 from bankctl.ledger.lookups import Lookups

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from bankctl.command_table import COMMANDS
-from bankctl.command_table.operations import REMOTE
+from bankctl.command_table.global_flags import REMOTE
 from bankd.backup import shipping
 from bankd.base.text.times import rfc3339
 from bankd.errors import Exit

@@ -1,23 +1,12 @@
-"""Declare the global flags, which every command accepts, and the commands `completion` and `version`.
-
-A `Flag` takes its spelling, its help text, the placeholder of its value, the value's parser and the default, in that
-order. `env` names the variable that is used if the flag is not given, and `offers` lists values for shell completion.
-"""
+"""Declare the global flags, which every command accepts."""
 
 from typing import Final
 
-from bankctl.command_table.operations import REMOTE
-from bankctl.parsing.command_types import Argument, Command, Flag
-from bankctl.parsing.values import (
-    one_of,
-    parse_duration,
-    parse_endpoints,
-    parse_id_prefix,
-)
+from bankctl.parsing.command_types import Flag
+from bankctl.parsing.values import one_of, parse_duration, parse_endpoints, parse_id_prefix
 
 FORMATS: Final = ("text", "table", "json", "jsonl", "csv")
 COLORS: Final = ("auto", "always", "never")
-SHELLS: Final = ("bash", "zsh", "fish")
 OUTPUT_SUMMARY: Final = (
     'text, table, json, jsonl or csv. JSON has amounts in minor units, as strings: 12.50 is "1250". '
     "CSV has an apostrophe before a string that a spreadsheet would run as a formula: '=1+1"
@@ -97,19 +86,16 @@ GLOBAL_FLAGS: Final = (
     Flag("--version", "show the version of bankctl", short="-V"),
 )
 
-COMPLETION: Final = Command(
-    ("completion",),
-    "print the completion script of a shell",
-    "bankctl.commands.program.completion:completion",
-    ("completion bash > ~/.local/share/bash-completion/completions/bankctl", "completion fish | source"),
-    (Argument("shell", "SHELL", "bash, zsh or fish", one_of(SHELLS), offers=SHELLS),),
-    ignores=(*REMOTE, "--output", "--excel"),
-)
-
-VERSION: Final = Command(
-    ("version",),
-    "show the version of bankctl",
-    "bankctl.commands.program.version:version",
-    ("version", "version -o json"),
-    ignores=REMOTE,
+# The global flags for reaching a bank. A command that contacts no node lists them in `ignores`, and so warns of them.
+REMOTE: Final = (
+    "--context",
+    "--endpoints",
+    "--data",
+    "--cluster",
+    "--ca",
+    "--certificate",
+    "--key",
+    "--token-file",
+    "--id-prefix",
+    "--timeout",
 )
