@@ -1,11 +1,14 @@
-"""The help of every command, and its examples."""
+"""Where every command is declared and implemented, its help, and its examples."""
 
 import re
 import shlex
+from importlib import import_module
 from itertools import groupby
+from pkgutil import iter_modules, resolve_name
 
 import pytest
 
+from bankctl import command_table, commands
 from bankctl.command_table import COMMANDS, GRAMMAR, GROUPS
 from bankctl.command_table.history import KIND
 from bankctl.parsing.command_types import Command
@@ -18,6 +21,40 @@ from tests.bankctl.harness import bankctl
 
 EVERYTHING = [*COMMANDS, *GROUPS]
 IDS = [subject.typed or "bankctl" for subject in EVERYTHING]
+SUBJECTS = [module.name for module in iter_modules(command_table.__path__) if not module.name.endswith("_flags")]
+
+
+def declared_in(subject):
+    """The commands in the constants of a module of the table, alone or in a tuple."""
+    constants = vars(import_module(f"bankctl.command_table.{subject}")).values()
+    values = [value for constant in constants for value in (constant if isinstance(constant, tuple) else [constant])]
+    return [value for value in values if isinstance(value, Command)]
+
+
+def test_table_has_one_module_for_each_folder_of_commands():
+    assert [module.name for module in iter_modules(commands.__path__)] == SUBJECTS
+
+
+def test_every_command_is_declared_in_one_subject_and_listed_once():
+    declared = [command.typed for subject in SUBJECTS for command in declared_in(subject)]
+    assert sorted(declared) == sorted(command.typed for command in COMMANDS)
+    assert len(set(declared)) == len(declared)
+
+
+@pytest.mark.parametrize("subject", SUBJECTS)
+def test_command_is_implemented_in_the_folder_of_its_subject(subject):
+    declared = declared_in(subject)
+    # The examples reach the other forms of a command, such as `reverse` without an id.
+    examples = [example for command in declared if command.choose_form for example in command.examples]
+    forms = [parse(GRAMMAR, shlex.split(example), {}).command for example in examples]
+    for command in [*declared, *forms]:
+        module = resolve_name(command.run).__module__
+        assert module.split(".")[:3] == ["bankctl", "commands", subject], command.typed
+
+
+def test_commands_with_the_same_first_word_have_one_subject():
+    homes = sorted({(command.path[0], subject) for subject in SUBJECTS for command in declared_in(subject)})
+    assert homes == sorted(dict(homes).items())
 
 
 @pytest.mark.slow
