@@ -3,4 +3,15 @@
 `source` turns a file of any format into rows of cells. For payments, `payment_file` parses the rows, `plan` gives them
 their currencies and ids, `guard` checks for duplicate payments, and `sender` sends them. For accounts, `account_file`
 parses the rows, and `account_sender` sends them.
+
+These words recur here, and in commands/batch:
+
+- A *row* is a row of the file, and not of the history. `Payment` is a parsed row of a file of payments.
+- A *step* (`plan.Step`) is what takes effect atomically: one row, or all rows of a transaction.
+- A row without a `tx_id` gets a *computed id*, which `computed_ids` derives from all payments of the file. The
+  parameter `run` is the name given with --run or --batch-id, which goes into each computed id.
+- An id is *on record* if the ledger has an outcome for it, even a refusal. That outcome is the row's *record*.
+- A *reading* is one way to parse a file. Another release or other flags may parse the same file into other payments,
+  with other ids. `older_versions` describes the readings of earlier releases.
+- An *export* is a file of recorded rows that bankctl has written, and that is now copied into a bank (`recorded`).
 """

@@ -1,6 +1,6 @@
 """Read a file of accounts to open: every row is checked before the first is sent. This module does no I/O.
 
-`bankctl account import` calls `read_accounts`. A `Fault` is an error message with its line number.
+`bankctl account import` calls `read_accounts`.
 
 The file has the same formats as a file of payments (payment_file.py), and needs the column `account`. The other columns
 are optional: the opening balance, the currency and the settings. For example:

@@ -1,6 +1,6 @@
 """Extract the cells of each account from the file of `account import`, for `account_file`. This module does no I/O.
 
-The file has one of three layouts (sets of columns): ACCOUNTS if a person wrote it, and otherwise LISTING or EXPORT.
+The file has one of three layouts: ACCOUNTS if a person wrote it, and otherwise LISTING or EXPORT.
 
 `bankctl account list` writes a row for each account, with the column `created_index`. `bankctl export` writes a row for
 each opening, and rows of the kinds `open` and `update` with the settings. Both give the same accounts: with their

@@ -1,7 +1,6 @@
 """Read the amounts of a CSV file, with the sign or code of a currency beside them. This module does no I/O.
 
-In this module, a "sign" is a currency symbol or code, such as € or EUR. A "mark" is a point or a comma. The "exponent"
-of a currency is its number of decimals.
+In this module, a "sign" is a currency symbol or code, such as € or EUR. A "mark" is a point or a comma.
 
 It takes two steps. `Amounts.read` finds the number that a cell means, from the file alone. `Written.minor_units` then
 checks it against the currency of its account. So the currency can make an amount invalid, but never changes its value.

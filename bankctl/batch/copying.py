@@ -1,7 +1,7 @@
 """Preserve the dates and the `force` flags of payments that are copied from an export into another bank. No I/O.
 
 `bankctl batch` calls these functions if its input was written by `bankctl export`. A forced payment skips the checks of
-its accounts, such as the floor (the lowest balance allowed).
+its accounts, such as the floor.
 
 The ledger compares both fields when an id is sent again, and older versions of bankctl left them out. Sending them by
 default would cause id conflicts when resuming a copy that such a version began. So they are sent only with --keep-dates

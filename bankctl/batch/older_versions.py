@@ -3,10 +3,8 @@
 The ledger pays each id only once, so a file is safe to send again as long as its rows keep their ids. An upgrade can
 change them: 0.1.0 sent the cell " a1" with its space, and today's bankctl would pay the row again as "a1".
 
-A *reading* is the way one version parses the cells of a file. The same row can have different ids in two readings. A
-*position* is the index of a row in the list of payments. An id is *on record* if the ledger has an outcome for it, even
-a refusal. A row without a `tx_id` gets a *computed* id, which is derived from all payments of the file. `tidy`
-normalizes the spaces and the Unicode of a cell, and `Payment.typed` has the ids before that step.
+A *position* is the index of a row in the list of payments. `tidy` normalizes the spaces and the Unicode of a cell, and
+`Payment.typed` has the ids before that step.
 
 Versions 0.1.0 and 0.2.0 had no transactions, so legs are never looked up under their ids.
 

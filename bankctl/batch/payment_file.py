@@ -6,8 +6,8 @@ A CSV file names its columns (`payment.COLUMNS`), and has decimal amounts, as pe
 with the same keys, and amounts in minor units, as programs write them. What depends on the currency of an account is
 checked later, in `currencies`.
 
-A "recorded" file is one that bankctl exported from a bank. Only its rows that moved money become payments. In every
-file, a row's `cells` have the order of COLUMNS: from, to, amount, tx_id, and then the optional columns.
+Of an export, which the code also calls a recorded file, only the rows that moved money become payments. In every file,
+a row's `cells` have the order of COLUMNS: from, to, amount, tx_id, and then the optional columns.
 
 Invariant: a file that was saved again in another encoding, with other separators or with spaces gives the same
 payments, or a fault. A value that has two possible meanings is a fault.

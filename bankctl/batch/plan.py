@@ -2,8 +2,7 @@
 
 A real batch and a dry run start from the same plan. The only I/O is to ask the ledger.
 
-A `Payment` is one parsed row, and its `TransferRequest` has the final account names and id. A `Step` is what takes
-effect atomically: one row, or all rows of a transaction. `run` is the name given with --run or --batch-id.
+Each `Payment` gets a `TransferRequest`, which has the final account names and id.
 """
 
 from collections.abc import Iterator, Sequence

@@ -4,8 +4,7 @@ A refunded row keeps its id, so sending it again returns "already paid", with no
 only that response would leave the payee unpaid. Refunds change the messages, but never what is sent, because a refund
 may be intended to stand.
 
-A "row" is a `Payment` from the file of `bankctl batch`. Its "record" is the `Transfer` that the ledger has under its
-id, in which `reversed` is the amount refunded so far. A `Step` is one row, or all rows of a transaction.
+A row's record is a `Transfer`, in which `reversed` is the amount refunded so far.
 """
 
 from collections.abc import Collection, Iterable, Mapping

@@ -2,8 +2,7 @@
 
 A transaction has one outcome, which is counted once. If it is refused, each of its rows names the row with the cause.
 
-`sender` and the dry run share this module. A `Step` is one transfer or one transaction of the file. A result is
-"repeated" if its id was recorded before this run, so that no money moved now.
+`sender` and the dry run share this module.
 """
 
 from collections import Counter, defaultdict

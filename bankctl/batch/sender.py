@@ -1,4 +1,4 @@
-"""Send the steps of a batch (its transfers and transactions) in chunks and in order, and yield each row's outcome.
+"""Send the steps of a batch in chunks and in order, and yield each row's outcome.
 
 Sending stops if the cluster fails, the time is up, or the user presses Ctrl-C. The other rows are then reported as not
 sent.

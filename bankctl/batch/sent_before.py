@@ -16,9 +16,8 @@ The ledger pays an id only once. So a file without ids is paid again exactly if 
 Only the first and the last dated row are compared with their records. If no row of the file has one of these recorded
 days any more, it is a new file. Otherwise it keeps its ids, and is refused if either of the two rows has another day.
 
-The HASHED columns are memo, reference, reverses and transaction, whose values go into the ids. `run` is the name given
-with --run or --batch-id. A file is "started" under some ids if the ledger has recorded its first row that needs such an
-id.
+The HASHED columns are memo, reference, reverses and transaction, whose values go into the ids. A file is *started*
+under some ids if the ledger has recorded its first row that needs such an id.
 """
 
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,10 +1,9 @@
 """Check a whole file before it is sent: against the figures that its sender expects, and against recent payments.
 
-A "look-alike" is a row with the same accounts and amount as a recent payment. It causes only a warning, because equal
-payments are often intended. The file is refused with --refuse-lookalikes, or if it was evidently paid before (see
-`lookalikes`).
+A look-alike causes only a warning, because equal payments are often intended. The file is refused with
+--refuse-lookalikes, or if it was evidently paid before (see `lookalikes`).
 
-`bankctl batch` calls `check`, for real runs and dry runs alike. The recent payments that match a row are its "twins".
+`bankctl batch` calls `check`, for real runs and dry runs alike.
 """
 
 from collections.abc import Iterator, Mapping, Sequence

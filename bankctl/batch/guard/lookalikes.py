@@ -1,10 +1,9 @@
 """Find the rows of a file that look like recent payments, and decide whether the file was evidently paid before.
 
-A "twin" of a row is a recorded payment with the same source, target and amount. Payments recorded under this file's own
-ids are never twins. Rows whose id is already recorded are skipped, because sending them again moves no money. So an
-interrupted file can be sent again.
+Payments recorded under this file's own ids are never twins. Rows whose id is already recorded are skipped, because
+sending them again moves no money. So an interrupted file can be sent again.
 
-A row without a `tx_id` gets a computed id (see `computed_ids.py`), which has this form:
+A computed id has this form:
 
     [PREFIX]batch-[RUN-]DIGEST-NUMBER[#LEG]        for example: batch-november-3f9c...e1-17#2
 

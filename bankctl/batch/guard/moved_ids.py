@@ -7,7 +7,7 @@ is recorded under its own id does not count, because equal payments are often me
 For example, a file paid ann under the id 1, and bob under 2. After a row for eve is inserted at the top, the file has
 eve under 1, ann under 2, and bob under 3. The first two rows conflict, and bob would be paid twice.
 
-A `Step` is one transfer or transaction of the file. `index` is the log index that the answering node must have applied.
+`index` is the log index that the answering node must have applied.
 """
 
 from collections.abc import Iterator

@@ -1,7 +1,6 @@
 """Parse CSV as spreadsheets and people write it: find the header and the cells of every row. This module does no I/O.
 
-The entry point is `csv_records`. Its `Layout` lists the columns that this kind of file may have, and its `Naming` has
-the user's --column and --ignore.
+The entry point is `csv_records`.
 
 Rules
 - Commas, semicolons, tabs or bars separate the cells. The separator that finds the most known column names wins, so

@@ -2,7 +2,7 @@
 
 `batch` and `account import` call `read_versions`, and `reconcile` calls `read_source`. Both load the whole file, detect
 its format, and convert a workbook to CSV and Parquet to JSON lines. The result is a `Source`: the bytes, and the flags
-for parsing them. A `Layout` lists the columns that the command expects.
+for parsing them.
 """
 
 import os

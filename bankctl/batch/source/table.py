@@ -1,7 +1,7 @@
 """The rows of a file as named cells, whatever its format. This module does no I/O.
 
 `loading` makes a `Source` from a file's bytes and the command's flags. `Source.read` decodes it into a `Table`.
-`Table.records` then yields each row's cells in the order of a `Layout`, which lists the columns that a command expects.
+`Table.records` then yields each row's cells in the order of a `Layout`.
 
 A `Table` has one of two forms: CSV, or JSON lines. A workbook is first converted to CSV, and a Parquet file to JSON
 lines. Line numbers then equal the original row numbers.

@@ -1,7 +1,7 @@
 """A file as this version reads it, and the rows of a workbook that bankctl 0.3.0 read in another way.
 
 Release 0.3.0 left escapes such as _x000D_ in the texts, and paid the total row of a table. `older_versions` decides for
-each row whether the old or the current interpretation (its "reading") is sent.
+each row whether the old or the current reading is sent.
 
 A row that 0.3.0 has sent must be sent with the same values again. Otherwise it could get a new id, and be paid twice.
 """

@@ -1,6 +1,6 @@
 """Read the sheets of a workbook row by row, as ECMA-376 describes them. This module does no I/O.
 
-`workbook` converts these rows to CSV. An .xlsx file is a ZIP archive of XML "parts". In a sheet, `c` is a cell, `v` its
+`workbook` converts these rows to CSV. `xlsx_parts` reads their XML from the file. In a sheet, `c` is a cell, `v` its
 stored value, and `f` its formula. A cell's attribute `r` is its address, `s` its style, and `t` its type: "n" for a
 number, "s" for an index into the workbook's shared texts, "str" or "inlineStr" for a text, "b" for a boolean, "d" for a
 date, and "e" for an error. A text consists of "runs", which are its pieces with different formatting.
