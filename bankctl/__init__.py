@@ -4,5 +4,8 @@ It calls a cluster only through `bankd.client`, and opens an embedded bank (a da
 `bankd.embedded`. It starts in about a tenth of a second: each command imports its modules when it runs, and the parser
 in `parsing/` is a small one of our own. Only `bench run` and an embedded bank load trio.
 
+A result is *repeated* if its id was recorded before this command, so that nothing changed now. The headers of
+`printing` and `session` explain the words for a command's output and for its context.
+
 PYTEST_DONT_REWRITE: without this word, pytest warns if the package was imported before its plugin is loaded.
 """

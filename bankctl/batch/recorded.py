@@ -1,7 +1,7 @@
 """Find the payments in a file that `bankctl export`, `watch` or `history` wrote. The only I/O is to ask the ledger.
 
-`bankctl batch` accepts such a file, to copy payments into another bank. Each of its rows is the record of what that
-first bank has decided.
+`bankctl batch` accepts such a file, to copy payments into another bank. The code calls the rows of this file records,
+too.
 
 The payments are the transfers and captures that moved money. They keep their ids, so the bank that recorded them pays
 none again. A capture is sent as a transfer. Rows of other kinds are never paid, so no hold is placed.

@@ -172,7 +172,6 @@ def _leg(kind: str, arguments: tuple[Argument, ...], *flags: Flag) -> Command:
 
 
 _CHECKS: Final = ("--balance-min", "--balance-max", "--available-min", "--available-max")
-# A "chain" is a run of legs that together move one amount, from several sources or to several targets.
 _CHAIN_FLAGS: Final = (Flag("--continues", ""), Flag("--at-most", "an amount", "AMOUNT"))
 LEGS: Final = Grammar(
     commands=(

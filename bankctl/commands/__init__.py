@@ -1,1 +1,4 @@
-"""The commands. Each is a function that takes a `CommandContext` and the arguments that `command_table` declares."""
+"""The commands, in a folder for each subject. The module of the same name in `command_table` declares them.
+
+Each command is a function that takes a `CommandContext`, and its arguments and flags as keyword arguments.
+"""

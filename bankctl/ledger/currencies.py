@@ -1,8 +1,8 @@
 """Find the currency of an amount that the user has typed, and convert the amount to minor units.
 
-An account never changes its currency, and a currency never changes its exponent (its number of decimals). So a stale
-read that finds the account or the currency is correct, and needs no quorum. A stale read that finds nothing may come
-from a node that lags behind, so a linearizable read must confirm that result.
+An account never changes its currency, and a currency never changes its exponent. So a stale read that finds the account
+or the currency is correct, and needs no quorum. A stale read that finds nothing may come from a node that lags behind,
+so a linearizable read must confirm that result.
 
 Decimals are never guessed: without a currency, the command fails and sends nothing.
 """

@@ -1,8 +1,7 @@
 """Describe a row of the history in words: the requested action, and its outcome.
 
-Commands such as `transfer`, `status` and `watch` print these texts. The client represents every row as a `Transfer`,
-even a hold or a change of settings, and `kind` tells them apart. A `Row` is the form for printing: a mapping from
-column keys to values, which `row_of` builds.
+Commands such as `transfer`, `status` and `watch` print these texts. `row_of` converts a `Transfer` to a `Row` for
+printing.
 """
 
 from collections.abc import Mapping, Sequence

@@ -1,13 +1,10 @@
 """The output columns that transactions and holds add to a row of the history, and the values for these columns.
 
-`history`, `watch`, `export` and the payment commands combine the column groups below. A `Kind` says how each output
-format shows a value. The client represents every row of the history as a `Transfer`, whatever its kind.
+`history`, `watch`, `export` and the payment commands combine the column groups below.
 
-All these columns are `rare`: they are left out of results that have no value for them, so the output of a bank without
-these features does not change.
+All these columns are rare, so the output of a bank without these features does not change.
 
-Most columns show the field of `Transfer` with the same name, which is documented there. A `Row` is a line of output:
-it maps the keys of columns to values.
+Most columns show the field of `Transfer` with the same name, which is documented there.
 """
 
 from collections.abc import Iterable, Iterator, Sequence

@@ -1,7 +1,4 @@
-"""Make the text of --help from the table of commands.
-
-The attribute `typed` of a command, an argument or a flag is its form on the command line, such as "backup prune".
-"""
+"""Make the text of --help from the table of commands."""
 
 from collections.abc import Iterable, Iterator
 from functools import partial

@@ -1,7 +1,7 @@
 """Read the values of --velocity, such as out/day=1000.00, and apply them to the limits that an account has.
 
-A velocity limit caps what leaves or enters an account per day, week or month. `out/day=1000.00` caps the amount,
-`in/week=20x` the number of payments, and `@+09:00` moves the start of the period to that UTC offset.
+In such a value, `out/day=1000.00` caps the amount, `in/week=20x` the number of payments, and `@+09:00` moves the start
+of the period to that UTC offset.
 
 `printing.limits` writes limits in the same way.
 """

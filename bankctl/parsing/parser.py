@@ -10,7 +10,7 @@ get a new id on every retry. The exceptions are flags whose default is "", and a
 environment variable counts as not set, and a note says so.
 
 A *switch* is a flag that takes no value, and so has no `metavar`. A flag's `name` is as in Python (`token_file`), and
-its `word` as on the command line (`--token-file`). `command.typed` is a command's full name, such as "account create".
+its `word` as on the command line (`--token-file`).
 
 Two mappings describe the flags on the command line, both by the flag's name. A `Typed` has all values of each flag, in
 order. The mapping of strings, `given`, has only the last value of each flag, which is the one that usually counts.

@@ -1,7 +1,6 @@
 """Write velocity limits as --velocity takes them, and say how much of them is used.
 
-A velocity limit caps the amount or the number of payments that leave or enter an account in a day, week or month. The
-three `Kind` constants at the end are the formatters for output columns that hold limits.
+The three `Kind` constants at the end are the formatters for output columns that hold limits.
 
 The amounts have the currency of the row. In JSON, a limit is the object that the Python client makes of it.
 """

@@ -1,8 +1,7 @@
 """The context of one command: its options, printer and client, and the time that is left.
 
 `cli` creates one `CommandContext`, and passes it to the command's function. Its client connects to a cluster, or, with
---data, to an embedded bank in a local folder. A "saved context" is something else: a named set of endpoints and
-credentials in the user's configuration, as in kubectl (see `contexts`).
+--data, to an embedded bank in a local folder.
 """
 
 import os

@@ -1,4 +1,4 @@
-"""Load and save "contexts": named sets of endpoints and credentials, as in kubectl.
+"""Load and store the saved contexts.
 
 They are in bankctl/contexts.json, in $XDG_CONFIG_HOME or else ~/.config. The file holds tokens, so it has mode 0600,
 and is refused if all users can read it. For certificates and keys, the file stores only the paths.

@@ -1,8 +1,6 @@
 """The commands `account create`, `account show` and `balance`.
 
-The keyword arguments of each command are its flags, as command_table/accounts.py declares them. `account_list` shares
-the output columns, and the classes for a point in the past. A `rare` column is printed only if the result has a value
-for it.
+`account_list` shares the output columns, and the classes for a point in the past.
 """
 
 from collections.abc import Mapping

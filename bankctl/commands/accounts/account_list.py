@@ -3,9 +3,8 @@
 A "moment" is the point in history that --at or --at-index names, and None means now. A `DatedMoment` counts transfers
 by their value dates, and not by when they were recorded.
 
-The system account `@opening` pays all opening balances, so with it the balances of each currency add up to 0. A trial
-balance checks that, but only if it covers all accounts. It does not for a tenant, which is a caller that may read only
-the accounts with its prefix.
+With `@opening`, the balances of each currency add up to 0. A trial balance checks that, but only if it covers all
+accounts, and so never for a tenant.
 """
 
 from collections.abc import Iterator, Mapping, Sequence

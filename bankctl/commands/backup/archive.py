@@ -1,9 +1,4 @@
-"""`backup list`, `check` and `extract`: read an archive with bankd.backup. None of them needs a cluster.
-
-An "archive" is the folder or S3 prefix of a continuous backup. A "shipper" (`backup run`) fills it with snapshots,
-called "bases", and with the Raft log that follows them. A "timeline" is one history of the bank without a gap. An
-archive can have several, for example after a restore.
-"""
+"""`backup list`, `check` and `extract`: read an archive with bankd.backup. None of them needs a cluster."""
 
 from datetime import UTC, datetime, timedelta, tzinfo
 from pathlib import Path

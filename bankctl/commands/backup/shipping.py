@@ -1,6 +1,5 @@
 """`backup run`: copy the bank's writes to an archive, until the command is stopped or, with --once, has caught up.
 
-The archive is a folder or an S3 prefix. It receives snapshots ("bases") and pieces of the Raft log ("log objects").
 `ShippingRun` in bankd/backup/shipping.py does the work. This module passes it the flags, and prints the result.
 """
 

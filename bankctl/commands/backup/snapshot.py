@@ -13,11 +13,9 @@ cover, as for `audit`. If no quorum answers, `--stale` saves what one node has, 
 
 The client resumes after a lost connection. If a node stays away, or its file is damaged or gone, the command starts
 again with the next node, since two nodes may have different bytes for the same state. Each node gets ROUNDS tries.
-History files (the immutable files with old transfers) are the same on all nodes, so one that is damaged comes from
-another node, without starting again.
+History files are the same on all nodes, so one that is damaged comes from another node, without starting again.
 
-Limits: a connection that needs more than two seconds for a part of 1 MiB counts as lost
-(bankd/client/core/connection.py).
+Limits: a connection that needs more than two seconds for 1 MiB counts as lost (bankd/client/core/connection.py).
 """
 
 import stat

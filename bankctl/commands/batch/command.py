@@ -3,16 +3,11 @@
 The command validates all rows, looks up accounts and ids in the ledger to build a plan (bankctl/batch/plan.py), checks
 the file as a whole (bankctl/batch/guard), and then sends the rows. With a new `--batch-id`, every row must pass a dry
 run, and the batch id is recorded before the first row is sent. Sending the same file again resumes it, because every
-row keeps its id. A row without a `tx_id` gets a "computed id", which is derived from all payments of the file. The exit
-code is that of the worst row.
+row keeps its id. The exit code is that of the worst row.
 
-A "reading" is one way to parse a file. Another release or other flags may parse the same file into other payments, with
-other computed ids. To prevent a double payment, the command checks whether the file was sent in another reading.
+To prevent a double payment, the command checks whether the file was sent in another reading.
 
-An "export" is a file of recorded payments that was exported from a bank, and is copied into this one.
-
-Two parameters recur. `run` is the name given with --run or --batch-id, which becomes a part of each computed id.
-`paid_before` is a message about the rows of a new batch that were paid earlier, or "" if there are none.
+The parameter `paid_before` is a message about the rows of a new batch that were paid earlier, or "" if there are none.
 """
 
 from collections.abc import Callable, Mapping, Sequence

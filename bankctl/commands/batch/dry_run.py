@@ -4,8 +4,7 @@ A node applies the ledger's rules row by row, so a payment may spend money that 
 node's release has no dry run, bankctl fetches the balances and the recorded ids, and applies the same rules locally.
 
 A real batch uses this module, too: for the summary of --confirm, and to check every row before it records a new
---batch-id. A `Step` is one transfer or transaction of the file. A result is `repeated` if its id is already recorded. A
-`Verdict` is the result of the checks of the whole file, such as for duplicate payments.
+--batch-id. A `Verdict` is the result of the checks of the whole file, such as for duplicate payments.
 """
 
 import math

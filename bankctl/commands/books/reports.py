@@ -1,7 +1,7 @@
 """`report balance-sheet`, `report income` and `report journal`: reports by a chart of accounts (see bankd/books).
 
-A chart is a TOML file that assigns accounts to classes such as Assets or Income. bankd/books computes the reports from
-the "turnover": the balances, debits and credits in a period. This module checks the flags, and prints the result.
+The chart is a TOML file. bankd/books computes the reports from the "turnover": the balances, debits and credits in a
+period. This module checks the flags, and prints the result.
 """
 
 from collections.abc import Callable, Coroutine, Iterator, Sequence

@@ -1,6 +1,6 @@
 """`seal create` and `seal check`: prove later that the recorded history has not changed (bankd/books/seal).
 
-A "seal" is a file with SHA-256 hashes of all accounts and history rows that were recorded when it was made. `check`
+The file of a seal has SHA-256 hashes of all accounts and history rows that were recorded when it was made. `check`
 computes the hashes again, from the nodes or from a backup. The seal has hashes at checkpoints and not for every row, so
 a difference is narrowed down to a `Stretch`: the rows between two checkpoints.
 """

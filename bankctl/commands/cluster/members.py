@@ -2,8 +2,6 @@
 
 Each command waits until the change is complete. An interrupted command does no harm: the same command continues. A
 command that removes a node asks for confirmation, and refuses to remove the only node that still has all data.
-
-A node is `outside` if it is a member by name, but the other nodes reject it, for example after it has lost its disk.
 """
 
 from collections.abc import Callable, Sequence

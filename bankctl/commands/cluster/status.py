@@ -1,9 +1,8 @@
 """The commands `cluster status`, `cluster members`, `cluster health` and `cluster transfer-leader`.
 
 `ask_nodes` fetches the status of every node into a `ClusterView`, and other commands use it, too. In the view, a node's
-`status` is its own report, or None if it did not respond. Its `member` is its entry in the cluster's membership. A node
-is "refilling" while it receives data that it has lost, and "outside" if the other nodes reject it. The "imbalance" is
-the sum of all balances, which must be 0.
+`status` is its own report, or None if it did not respond. Its `member` is its entry in the cluster's membership. The
+"imbalance" is the sum of all balances, which must be 0.
 """
 
 from time import sleep

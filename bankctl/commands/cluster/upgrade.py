@@ -1,7 +1,7 @@
 """`cluster upgrade`: raise the cluster version, which enables new features and prevents a downgrade.
 
-The cluster version is the feature level that all nodes have agreed on. An operator raises it as the last step of a
-rolling upgrade, when every node runs the new release. --dry-run and --confirm show the effect first.
+An operator raises the version as the last step of a rolling upgrade, when every node runs the new release. --dry-run
+and --confirm show the effect first.
 """
 
 from typing import Final

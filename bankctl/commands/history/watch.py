@@ -1,7 +1,7 @@
 """`watch`: print the bank's changes as they are committed, like `tail -f`.
 
-A `Change` is either the opening of an account or a row of the history, such as a transfer. Its `position` is a cursor,
-from which --after resumes. `export` writes the same columns, and shares CHANGES and `row_of_change`.
+Each line has the position of its change, from which --after resumes. `export` writes the same columns, and shares
+CHANGES and `row_of_change`.
 """
 
 import time

@@ -1,10 +1,7 @@
 """`hold create`, `hold extend`, `hold capture`, `hold release`, `hold release-all`, `hold list` and `hold show`.
 
-A hold reserves money of one account for another, like a card authorization. It is "open" until it is captured, released
-or expires, and "due" between its expiry time and the log entry that ends it. A "caller" is the authenticated client
-that placed it.
-
-Each of the first four is a transaction of one leg, and is printed as a transfer is.
+Each of the first four is a transaction of one leg, and is printed as a transfer is. reservations.py has `hold reserve`
+and `hold settle`.
 """
 
 from collections.abc import Iterable, Iterator, Mapping

@@ -1,8 +1,8 @@
 """The part of `audit` that checks holds, while the bank keeps running.
 
-A hold reserves money, which counts as `held` at its source and as `incoming` at its target. The audit checks that both
-figures of each account equal the sums of its open holds (guarantee M8), and that the captured, released, expired and
-held parts of each hold add up to its amount (M9). See docs/reference/guarantees.md for both.
+The audit checks that `held` and `incoming` of each account equal the sums of its open holds (guarantee M8), and that
+the captured, released, expired and held parts of each hold add up to its amount (M9). See docs/reference/guarantees.md
+for both.
 
 The audit lists the open holds and sums them by account. Then it lists the accounts and compares. Each page is read at a
 different log index, so before using a page, the audit applies the changes to holds up to that index to its sums. A hold

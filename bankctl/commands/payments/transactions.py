@@ -1,8 +1,4 @@
-"""`submit`, and the code that sends and prints one transaction.
-
-A transaction is a list of "legs", such as transfers or changes of settings, that take effect atomically. Other commands
-share `send_transaction`. A result is "repeated" if its id was recorded before this command, so that nothing changed
-now.
+"""`submit`, and `send_transaction`, with which other commands also send and print one transaction.
 
 A leg passes through four forms: the text of a --leg option, the parsed `TypedLeg`, the `MadeLeg` that is ready to send
 (a pair of the client's `Leg` and its currency), and the `Transfer` that reports its outcome, whatever its kind.

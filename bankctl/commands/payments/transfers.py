@@ -2,8 +2,8 @@
 
 `status` also takes the id of a transaction, and then leaves the rest to `transactions`.
 
-The hold commands and `reverse` share `send_once`. A result is "repeated" if its id was recorded before this command, so
-that nothing moved now. A `Background` has what was looked up to explain a refusal, such as account settings.
+The hold commands and `reverse` share `send_once`. A `Background` has what was looked up to explain a refusal, such as
+account settings.
 """
 
 from collections.abc import Callable, Mapping

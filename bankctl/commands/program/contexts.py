@@ -1,8 +1,6 @@
 """`context add`, `use`, `list` and `remove`: manage saved contexts.
 
-A saved context is a name for a `Target`: the endpoints of a cluster and the credentials for it, as in kubectl.
-session/contexts.py stores them. The built-in context `default` has no target. The parameter `context` of each command
-is unrelated: it is the `CommandContext`, with the options and the printer of this run.
+session/contexts.py stores a `Target` for each saved context. The built-in context `default` has no target.
 """
 
 import os

@@ -1,7 +1,7 @@
 """Infer the sign convention of a column of debits, credits or fees. This module does no I/O.
 
 `bankctl reconcile` needs this to compare another bank's statement with the ledger. signs.py calls `payment_signs` and
-`fee_signs`. A sign is 1 or -1, a "figure" is a number as the file has it, and a "booking" is a payment in the ledger.
+`fee_signs`. A sign is 1 or -1, and a "figure" is a number as the file has it.
 
 One bank writes an ordinary debit as 30.00, and a correction of it as -30.00. Another bank does the opposite. The sign
 of the ordinary figures is the column's "ordinary sign", and a `Reading` is one choice of that sign for every column.

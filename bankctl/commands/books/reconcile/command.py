@@ -1,8 +1,8 @@
 """`reconcile`: compare the file of a bank or a processor with one account in one period.
 
-`FileReader` parses the file, and `bankd.books.reconcile` matches its rows with the account's payments ("bookings") by
-their references. An "item" is one reference with its rows and bookings. It is "open" if the two sides leave a
-difference to resolve, and the command then exits with UNHEALTHY.
+`FileReader` parses the file, and `bankd.books.reconcile` matches its rows with the account's bookings by their
+references. An "item" is one reference with its rows and bookings. It is "open" if the two sides leave a difference to
+resolve, and the command then exits with UNHEALTHY.
 
 All amounts are shown with the signs of the file.
 """

@@ -3,9 +3,9 @@
 Reconciling moves no money, so this reader accepts files that `batch` refuses. No row is dropped silently: each is
 compared, reported as an error, or left out with a warning.
 
-`FileReader.read` works in four steps. It finds the cells of each row (rows.py), and leaves out "notices", such as
-titles and balances (notices.py). It parses each other row into an `Entry`, with its numbers as they are written. It
-then gives every amount its sign (signs.py). Finally it removes the total rows, and adds the fees as rows of their own.
+`FileReader.read` works in four steps. It finds the cells of each row (rows.py), and leaves out the notices
+(notices.py). It parses each other row into an `Entry`, with its numbers as they are written. It then gives every amount
+its sign (signs.py). Finally it removes the total rows, and adds the fees as rows of their own.
 """
 
 import re

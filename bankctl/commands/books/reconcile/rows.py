@@ -4,8 +4,6 @@ This is the first step of `bankctl reconcile`. `CsvRows` and `JsonRows` both yie
 cannot be parsed. Both have `headings`, the file's normalized column names, and `names`, the same after --column is
 applied.
 
-A `Layout` lists the columns that the command reads. A `Naming` holds the --column and --ignore flags.
-
 Unlike in `bankctl batch`, a row may have extra or missing empty cells at its end, and unknown columns are ignored.
 
 Several --column flags may map different headings to one column, such as "Gross debit" and "Net debit" to `debit`. In

@@ -1,8 +1,7 @@
 """An append-only export file: CSV or JSON lines, with one change per line.
 
-A "change" is an event in the bank's history, such as a transfer. Its "position" is INDEX_NUMBER, as in 4182_1: the log
-index, and its number within that entry, from 1 on. Newer releases add a suffix after a hyphen. A "wide" file has the
-`rare` columns, which are for newer features, and a "narrow" file lacks them.
+A position is written as INDEX_NUMBER, such as 4182_1: the log index, and the number of the change within that entry,
+from 1 on. Newer releases add a suffix after a hyphen.
 
 Each line has the position of its change. So an incomplete file shows where it ends, and the next run continues after
 its last complete line. Ids, memos and references have no control characters, so no line breaks.

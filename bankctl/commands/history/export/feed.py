@@ -1,7 +1,4 @@
-"""Read the changes for an export to CSV or JSON lines from the bank, and check the lines of a file against them.
-
-lines.py explains changes, positions, and narrow and wide files.
-"""
+"""Read the changes for an export to CSV or JSON lines from the bank, and check the lines of a file against them."""
 
 from bisect import bisect_left
 from collections.abc import Generator, Iterator, Sequence

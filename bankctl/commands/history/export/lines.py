@@ -1,13 +1,9 @@
 """`export`: the changes of the bank, or of an account, in a file that a later run continues.
 
-An existing file has one of two forms, and keeps it. A "narrow" file has the columns of earlier releases, and only
-account openings and transfers in the default currency. It shows a capture as a transfer, as those releases do. A "wide"
-file has all columns and all changes. A new file starts narrow, and is rewritten as wide if a change does not fit. So
-the export does not change for a bank that uses no newer feature.
+An existing file keeps its form, narrow or wide. A new file starts narrow, and is rewritten as wide if a change does not
+fit. So the export does not change for a bank that uses no newer feature.
 
-A "change" is an event in the history, such as a transfer or the opening of an account. Its "position", such as 4182_1,
-is its log index and its number within that entry. feed.py reads the changes from the bank, and `Run` appends them to
-the file. The `rare` columns are those that only a wide file has.
+feed.py reads the changes from the bank, and `Run` appends them to the file.
 """
 
 from collections.abc import Sequence

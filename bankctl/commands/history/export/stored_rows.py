@@ -1,7 +1,7 @@
 """Choose the nodes from which `export --format parquet` and `seal` download the whole history.
 
 These commands read the history in the blocks in which a node stores it. A block has rows of all accounts, so a tenant
-(a caller that may read only some accounts) is refused.
+is refused.
 """
 
 from collections.abc import Sequence
