@@ -102,13 +102,13 @@ def _create(context: CommandContext, openings: Sequence[Opening], rows: Sequence
     """
     for start in range(0, len(rows), CREATED_TOGETHER):
         timeout_s = context.left_s() or CHUNK_S
-        part = openings[start : start + CREATED_TOGETHER]
+        group = openings[start : start + CREATED_TOGETHER]
         in_doubt = OutcomeUnknown(IN_DOUBT)
-        for opening in part:
+        for opening in group:
             opening.outcome = in_doubt
         requests = map(_request_of, rows[start : start + CREATED_TOGETHER])
         outcomes = context.bank.create_accounts(requests, timeout_s=timeout_s)
-        for opening, outcome in zip(part, outcomes, strict=True):
+        for opening, outcome in zip(group, outcomes, strict=True):
             opening.opened(outcome)
         if any(isinstance(one, BankError) and exit_code(one) not in CONTINUES_AFTER for one in outcomes):
             return False

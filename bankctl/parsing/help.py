@@ -18,11 +18,11 @@ def help_text(grammar: Grammar, subject: Command | Group | None) -> str:
     """Return the help of a command or a group. Without a subject, return that of the global flags."""
     if subject is None:
         return section("flags of every command", map(flag_line, grammar.global_flags)) + "\n"
-    parts = command_parts(subject) if isinstance(subject, Command) else group_parts(grammar, subject)
-    return "\n\n".join([paragraph(sentence(subject.summary)), *parts, examples(subject)]) + "\n"
+    paragraphs = command_paragraphs(subject) if isinstance(subject, Command) else group_paragraphs(grammar, subject)
+    return "\n\n".join([paragraph(sentence(subject.summary)), *paragraphs, examples(subject)]) + "\n"
 
 
-def command_parts(command: Command) -> Iterator[str]:
+def command_paragraphs(command: Command) -> Iterator[str]:
     """Yield the paragraphs of a command's help that stand between its summary and its examples."""
     yield " ".join(["usage: bankctl", command.typed, *(argument.typed for argument in command.arguments), "[flags]"])
     if command.about:
@@ -34,7 +34,7 @@ def command_parts(command: Command) -> Iterator[str]:
     yield SEE_FLAGS
 
 
-def group_parts(grammar: Grammar, group: Group) -> Iterator[str]:
+def group_paragraphs(grammar: Grammar, group: Group) -> Iterator[str]:
     """Yield the paragraphs of a group's help. The root group, whose path is empty, lists its commands by task."""
     command = " ".join([*group.path, "COMMAND"])
     yield f"usage: bankctl {command} [flags]"

@@ -216,9 +216,9 @@ def add_up(context: CommandContext, selection: Selection, read: ReadMode) -> Exi
 
 
 def row_of_sum(total: BalanceSum, index: int) -> Row:
-    parts = {} if total.positive is None else {"positive": total.positive, "negative": total.balance - total.positive}
+    extra = {} if total.positive is None else {"positive": total.positive, "negative": total.balance - total.positive}
     if total.available is not None and total.available != total.balance:
-        parts["available"] = total.available
+        extra["available"] = total.available
     currency: Row = {"currency": total.currency.code, "exponent": total.currency.exponent}
     return {
         **currency,
@@ -226,7 +226,7 @@ def row_of_sum(total: BalanceSum, index: int) -> Row:
         "accounts": total.accounts,
         "index": index,
         **hold_values(total),
-        **parts,
+        **extra,
     }
 
 

@@ -79,7 +79,7 @@ BACKUP: Final = (
 
 TAKE_S: Final = 90.0  # the default timeout of a snapshot request; above the node's own limit of 60 s per call
 TAKES_MAX: Final = 20  # requests for one snapshot; the largest snapshots take minutes on a slow disk
-PART_S: Final = 10.0  # the idle timeout of a download; long enough for a node to restart
+IDLE_TIMEOUT_S: Final = 10.0  # the idle timeout of a download; long enough for a node to restart
 ROUNDS: Final = 2
 
 RUN_AGAIN: Final = "it is safe to run the command again"
@@ -353,7 +353,7 @@ class Saving:
         self, source: NodeView, taken: SnapshotTaken, begin: int, end: int, write: Callable[[bytes], object]
     ) -> None:
         bank, at_most_s = self.context.bank, self.context.at_most_s
-        download_snapshot(bank, source.endpoint, taken, begin, end, write, idle_s=PART_S, at_most_s=at_most_s)
+        download_snapshot(bank, source.endpoint, taken, begin, end, write, idle_s=IDLE_TIMEOUT_S, at_most_s=at_most_s)
 
     def _fetch_whole(self, source: NodeView, taken: SnapshotTaken, append: Callable[[bytes], None]) -> None:
         from bankd.storage.replica.backup_folder import fetch_stream

@@ -159,9 +159,9 @@ class HoldAudit:
 
     def _check_open(self, hold: Hold, index: int) -> None:
         self.findings.open_holds += 1
-        parts = hold.captured + hold.released + hold.expired + hold.held
-        if parts != hold.amount:
-            figures = f"reserved {money_of(hold, hold.amount)}, and its parts add up to {money_of(hold, parts)}"
+        total = hold.captured + hold.released + hold.expired + hold.held
+        if total != hold.amount:
+            figures = f"reserved {money_of(hold, hold.amount)}, and its parts add up to {money_of(hold, total)}"
             self.findings.add_fault(f"M9: hold {hold.id} {figures} at index {index}")
         elif hold.held <= 0 or hold.expired:
             self.findings.add_fault(f"M9: hold {hold.id} has ended, and is listed as {hold.state} at index {index}")
@@ -257,9 +257,9 @@ def fault_of(row: Transfer, hold: Replayed | None) -> str:
     if row.kind is LegKind.EXTEND:  # `asked` is the amount that the extension adds.
         figures = f"adds {money_of(row, row.asked)} and leaves {money_of(row, row.held or 0)}"
         return "" if hold.held + row.asked == row.held else f"which held {money_of(row, hold.held)}, and it {figures}"
-    parts = row.amount - row.beyond + (row.released or 0) + (row.held or 0)
-    if parts != hold.held:
-        return f"which held {money_of(row, hold.held)}, and it captures, releases and leaves {money_of(row, parts)}"
+    total = row.amount - row.beyond + (row.released or 0) + (row.held or 0)
+    if total != hold.held:
+        return f"which held {money_of(row, hold.held)}, and it captures, releases and leaves {money_of(row, total)}"
     return ""
 
 

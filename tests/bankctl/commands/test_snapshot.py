@@ -264,7 +264,7 @@ def test_a_lost_connection_resumes_where_it_was(cluster, tmp_path):
 
 @pytest.mark.faults
 def test_a_node_that_dies_is_given_up_for_the_next(cluster, tmp_path, monkeypatch):
-    monkeypatch.setattr(snapshot, "PART_S", WAITED_OUT_S)
+    monkeypatch.setattr(snapshot, "IDLE_TIMEOUT_S", WAITED_OUT_S)
     of_many_parts(cluster)
     at_the_third_part(cluster[1], Die())
     cluster[0].refilling = "rot"  # the last choice

@@ -166,8 +166,8 @@ class ExportFile:
         samples = []
         if tail_start > header_end:
             del last_lines[0]  # The tail may start in the middle of a line.
-            for part in range(SAMPLES):
-                self._stream.seek(header_end + (tail_start - header_end) * part // SAMPLES)
+            for sample_number in range(SAMPLES):
+                self._stream.seek(header_end + (tail_start - header_end) * sample_number // SAMPLES)
                 self._stream.readline(LINE_BYTES_MAX)  # Skip to the start of the next line.
                 samples.append(self._stream.readline(LINE_BYTES_MAX))
         sort_keys = [self._lines.index_and_number_of(line) for line in (*samples, *last_lines)]

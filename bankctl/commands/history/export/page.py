@@ -83,13 +83,13 @@ def _csv_lines_by_column(columns: Sequence[Column], by_column: ValueColumns) -> 
     if "exponent" in varying:  # Then even equal amounts have different texts.
         varying.add("amount")
     [first_line] = to_csv(columns, [{key: values[0] for key, values in by_column.items()}])
-    parts: list[Iterable[str]] = []
+    column_groups: list[Iterable[str]] = []
     for is_varying, adjacent in groupby(zip(columns, first_line, strict=True), key=lambda pair: pair[0].key in varying):
         if is_varying:
-            parts += [_quoted(_fields(column, by_column)) for column, _ in adjacent]
+            column_groups += [_quoted(_fields(column, by_column)) for column, _ in adjacent]
         else:
-            parts.append(repeat(csv_line([field for _, field in adjacent]), len(by_column["position"])))
-    yield from map(",".join, zip(*parts, strict=True))
+            column_groups.append(repeat(csv_line([field for _, field in adjacent]), len(by_column["position"])))
+    yield from map(",".join, zip(*column_groups, strict=True))
 
 
 def _fields(column: Column, by_column: ValueColumns) -> Sequence[str]:
