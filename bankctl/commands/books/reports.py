@@ -190,8 +190,8 @@ def _as_text(report: Report) -> str:
     state = ", closed" if turnover.closed else ""
     basis = f"by {'value date' if turnover.by == 'value-date' else 'record time'} in {turnover.timezone}"
     in_currency = f" in {report.currency.code}" if report.currency.code else ""
-    head = f"{report.title}{in_currency}\n{basis}, at log index {turnover.index}{state}\n\n"
-    return head + text_line("", [f"{heading} " for heading in headings]) + "".join(body())
+    title = f"{report.title}{in_currency}\n{basis}, at log index {turnover.index}{state}\n\n"
+    return title + text_line("", [f"{heading} " for heading in headings]) + "".join(body())
 
 
 def _amount(minor_units: int | None, report: Report) -> str:

@@ -54,7 +54,7 @@ def picture(history: History, columns: int, rows: int, *, colored: bool, bars: s
     sample = history.latest
     lines = [
         *wrapped(troubles(history), width_max, f"{BOLD};{RED}"),
-        *head(sample, width_max),
+        *cluster_lines(sample, width_max),
         *charts(history, width_max, bars),
         Line(""),
         *table(sample.view, width_max),
@@ -72,7 +72,7 @@ def troubles(history: History) -> Iterator[str]:
         yield f"no node answers since {clock(history.latest.time_ns)}: {history.error}"
 
 
-def head(sample: Sample, width_max: int) -> Iterator[Line]:
+def cluster_lines(sample: Sample, width_max: int) -> Iterator[Line]:
     view, latest_status = sample.view, sample.view.latest_status
     yield from joined(
         [

@@ -40,7 +40,7 @@ class Lines:
     has_mark: bool = False  # The header follows a byte order mark, by which Excel knows that the file is UTF-8.
 
     @property
-    def head(self) -> bytes:
+    def header(self) -> bytes:
         """The header line of a CSV file. It is empty for JSON lines."""
         if not self.is_csv:
             return b""
@@ -77,7 +77,7 @@ class Lines:
         # Releases only append columns, so an older header is a prefix of the current columns.
         counts = range(len(self.narrow.columns), len(self.columns) + 1)
         known = [Lines(self.columns[:count], is_csv=True, has_mark=has_mark) for count in counts]
-        return next((lines for lines in known if lines.head == first_line), self)
+        return next((lines for lines in known if lines.header == first_line), self)
 
     def encode(self, page: Page) -> bytes:
         if self.is_csv:
@@ -138,23 +138,23 @@ class ExportFile:
         stream, lines = self._stream, self._lines
         size = stream.seek(0, os.SEEK_END)
         stream.seek(0)
-        head = stream.read(len(lines.head))
-        if not lines.head.startswith(head):
+        found_header = stream.read(len(lines.header))
+        if not lines.header.startswith(found_header):
             raise NotContinuable("it does not begin with the columns of an export")
         first_line = stream.readline(LINE_BYTES_MAX)
-        tail_start = stream.seek(max(size - LINE_BYTES_MAX, len(head)))
+        tail_start = stream.seek(max(size - LINE_BYTES_MAX, len(found_header)))
         tail = stream.read()
         complete_lines = tail[: tail.rfind(b"\n") + 1]
         may_be_torn_line = tail.startswith(lines.first_bytes[: len(tail)])
         if tail and not complete_lines and not may_be_torn_line:
             raise NotContinuable("it has no line of an export")
-        has_whole_header = len(head) == len(lines.head)
+        has_whole_header = len(found_header) == len(lines.header)
         self._end = tail_start + len(complete_lines) if has_whole_header else 0
         if complete_lines:
             self.first_line = first_line
             last_line_start = complete_lines.rfind(b"\n", 0, -1) + 1
             self.last_line = complete_lines[last_line_start:]
-            self._check_order(len(head), tail_start, complete_lines)
+            self._check_order(len(found_header), tail_start, complete_lines)
 
     def _check_order(self, header_end: int, tail_start: int, tail: bytes) -> None:
         """Raise NotContinuable if someone has reordered the lines, because the last one may then not be the newest.
@@ -187,7 +187,7 @@ class ExportFile:
             self._stream.seek(self._end)
             self._stream.truncate(self._end)
             if not self._end:
-                self._stream.write(self._lines.head)
+                self._stream.write(self._lines.header)
         self._stream.write(self._lines.encode(page))
         self._stream.flush()
 
