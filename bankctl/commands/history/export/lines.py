@@ -3,7 +3,7 @@
 An existing file keeps its form, narrow or wide. A new file starts narrow, and is rewritten as wide if a change does not
 fit. So the export does not change for a bank that uses no newer feature.
 
-feed.py reads the changes from the bank, and `Run` appends them to the file.
+feed.py reads the changes from the bank, and `Appender` appends them to the file.
 """
 
 from collections.abc import Sequence
@@ -83,14 +83,14 @@ def export_lines(
                 context.printer.warn(f"--wide is ignored: {file} exists, and keeps its columns")
             if wide_format.has_mark and not file_format.has_mark:
                 context.printer.warn(f"--excel is ignored: {file} exists without a byte order mark ({NEW_FILE})")
-            run = Run(context, feed, export_file, position, until_ns, resume_hint)
+            appender = Appender(context, feed, export_file, position, until_ns, resume_hint)
             try:
                 if not file_format.is_wide:  # an existing narrow file
-                    run.continue_narrow(file)
+                    appender.continue_narrow(file)
                 elif existing_format or wide:  # an existing wide file, or a new one with --wide
-                    run.write_wide(lacking=CHANGES[len(file_format.columns) :], name=file)
+                    appender.write_wide(lacking=CHANGES[len(file_format.columns) :], name=file)
                 else:  # a new file, whose changes decide its form
-                    run.write_new(wide_format)
+                    appender.write_new(wide_format)
             finally:
                 sync_file(stream.fileno())
     except NotContinuable as error:
@@ -102,13 +102,13 @@ def export_lines(
         if context.reached is None:
             raise usage(message, "name another file") from None
         raise usage(f"{message}; {context.reached.done}", f"make room, and {resume_hint}") from None
-    row: Row = {"file": file, "added": run.added, "position": run.position}
-    context.conclude(Record(DONE, row, f"{file}  {run.added} changes added   position {run.position}"))
+    row: Row = {"file": file, "added": appender.added, "position": appender.position}
+    context.conclude(Record(DONE, row, f"{file}  {appender.added} changes added   position {appender.position}"))
     return Exit.OK
 
 
 @attrs.define
-class Run:
+class Appender:
     """Writes the changes after `position`, and moves `position` to the last line written."""
 
     _context: CommandContext
