@@ -124,7 +124,10 @@ def _exported(changes: Records, reading: Reading) -> Records:
                 continue
             # Only the `open` leg that created the account counts, which is the first one at the index of the opening.
             # With exist_ok, a later `open` leg succeeds, too, but changes nothing.
-            has_opened = change.get("change") == LegKind.OPEN and pending.pop(name, None) == change.get("index")
+            has_opened = False
+            if change.get("change") == LegKind.OPEN:
+                opening_index = pending.pop(name, None)  # A second `open` leg of this account finds None.
+                has_opened = opening_index == change.get("index")
             if has_opened or change.get("change") == LegKind.UPDATE:
                 try:
                     _apply_settings(accounts[name][1], change, reading)

@@ -20,7 +20,9 @@ class RowIn030:
     """A workbook row as release 0.3.0 read it."""
 
     csv: bytes  # the row as one line of CSV
-    faults: Sequence[Fault]  # its errors in the current reading; if there are any, its line in `present` is empty
+    # Why today's release would refuse the row. A row with faults is left as an empty line in `FileVersions.present`.
+    # The faults are reported only later, by `choose`, because 0.3.0 may have paid the row already.
+    faults: Sequence[Fault]
     is_total: bool  # the row adds up other rows
 
 
