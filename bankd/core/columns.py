@@ -1,7 +1,6 @@
 """The table of columns, which describes each field of a row of the history once.
 
-A *row* is one recorded transfer, or one leg of a transaction. Every row has the REQUIRED columns. The ledger's rules
-use these columns by name, and the ledger stores them in arrays.
+Every row has the REQUIRED columns. The ledger's rules use these columns by name, and the ledger stores them in arrays.
 
 Few rows have a value in an OPTIONAL column. The code that validates, stores, compares, hashes, encodes and prints such
 values loops over this table, and does not name a column. The values travel in a mapping from the name of a column,

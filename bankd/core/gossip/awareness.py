@@ -5,9 +5,8 @@ An answered probe lowers the score. A probe that fails without a single nack rai
 and so does having to refute a suspicion.
 
 **The awake clock** is our addition. It leaves out the time in which this node was paused (stopped, swapped out, or
-busy). The *driver*, the I/O code around the gossip protocol, calls `Mesh.tick` at the start of each probe period. If it
-calls much later, deadlines have passed while answers were waiting to be read. The clock then grants one probe timeout
-to read them.
+busy). The driver calls `Mesh.tick` at the start of each probe period. If it calls much later, deadlines have passed
+while answers were waiting to be read. The clock then grants one probe timeout to read them.
 """
 
 from typing import Final

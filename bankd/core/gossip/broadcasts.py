@@ -2,8 +2,8 @@
 
 A member sends each change a number of times that grows with the logarithm of the member count, then drops it. By then
 almost all others have it; push/pull brings it to the rest. The change that was sent least goes first, so a large group
-that joins together does not delay the news of a dead member. A change is a *claim*, a statement about one member's
-state, and the queue holds only the latest claim about each member.
+that joins together does not delay the news of a dead member. Each change is a claim, and the queue holds only the
+latest claim about each member.
 """
 
 from collections.abc import Container

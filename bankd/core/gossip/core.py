@@ -1,8 +1,7 @@
 """One node's part in the gossip protocol: messages and time go in, messages and events come out.
 
-The *mesh* is the set of nodes that track each other with SWIM and the refinements of Lifeguard
-(docs/internals/gossip.md). They exchange *claims*: statements about one member's incarnation, state and address. `Mesh`
-owns the shared state, and passes each message and each tick to its parts:
+The protocol is SWIM, with the refinements of Lifeguard (docs/internals/gossip.md). `Mesh` owns the shared state, and
+passes each message and each tick to its parts:
 
     local_member   what this node says about itself: joining, refuting              (SWIM 4.2)
     merge          merges the claims of others into the table (`member_table`)
@@ -14,10 +13,9 @@ owns the shared state, and passes each message and each tick to its parts:
     push_pull      exchanges whole tables, for what the broadcasts did not reach
     discovery      seeds, dead members, and the other half of a network partition
 
-The *driver*, which does the I/O, calls `tick` when `due_ns` has come, `step` with each message, and `ready` after
-either. All calls come from one thread. Nothing here blocks, reads a clock or does I/O. The same calls and the same
-random numbers give the same run. Messages may be lost, repeated, late and out of order, and no message raises an
-exception.
+The driver calls `tick` when `due_ns` has come, `step` with each message, and `ready` after either. All calls come from
+one thread. Nothing here blocks, reads a clock or does I/O. The same calls and the same random numbers give the same
+run. Messages may be lost, repeated, late and out of order, and no message raises an exception.
 
 The mesh says which nodes answer, and where. It changes no voter and decides no quorum.
 """

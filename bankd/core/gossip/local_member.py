@@ -1,9 +1,5 @@
 """The claim that this node makes about itself: how it joins, and when it raises its incarnation.
 
-A *claim* is a gossiped statement about one member: its SWIM incarnation, state and address. Its `directory_id`
-identifies the member's data directory, and so tells apart two nodes with the same name. The *mesh* is the set of
-gossiping nodes.
-
 Only a member itself raises its incarnation. It does so when a claim of others would win against its own:
 
     others call it suspect or dead             it refutes that (SWIM, 4.2)

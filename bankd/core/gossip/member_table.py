@@ -1,7 +1,6 @@
 """The member table: what this node knows about each other member.
 
-The table has one `Record` per member, with the latest *claim*: the gossiped statement of that member's incarnation,
-state and address. A member is *live* while it is alive or suspect. Each change of another member goes through this
+The table has one `Record` per member, with the latest claim about it. Each change of another member goes through this
 module, which updates the live count, suspicions, events and broadcasts.
 
 `merge` decides what changes, and why. The table keeps dead members for a time, so that old messages do not revive them.

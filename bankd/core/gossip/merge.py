@@ -1,11 +1,9 @@
 """Merge the claims of other members into the member table.
 
-A *claim* is a gossiped statement of a node's incarnation, state and address. Its `directory_id` tells apart two nodes
-with the same name, and incarnation 0 means that the node has not joined. A member is *live* while it is alive or
-suspect. `merge_claims` says which of two claims about one node wins. But a claim that a member is dead, or that another
-node has its name, may come from a member that was cut off, paused or wrong. So this node does not believe such a claim
-about a member that is live here. It marks the member suspect and pings it with that claim. The member's ack refutes the
-claim; without an ack it is dead after the usual timeout.
+`merge_claims` says which of two claims about one node wins. But a claim that a member is dead, or that another node has
+its name, may come from a member that was cut off, paused or wrong. So this node does not believe such a claim about a
+member that is live here. It marks the member suspect and pings it with that claim. The member's ack refutes the claim;
+without an ack it is dead after the usual timeout.
 
 A node that is not in the table is pinged first, and added when it answers (`unconfirmed`).
 

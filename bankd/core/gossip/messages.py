@@ -1,10 +1,10 @@
-"""The messages of the gossip protocol (the *mesh*), and the rule that merges two *claims* about one member.
+"""The messages of the gossip protocol, and the rule that merges two claims about one member.
 
 `wire/peers/gossip_codec.py` turns messages into bytes and back. `proto/gossip.proto` is their published schema.
 
-**Which claim wins** (`merge_claims`). A claim is a statement about a member, and has two parts. The first says which
-node has the member's name: the id of its data directory, its incarnation and its state. The second has the member's own
-data: address, role, applied index and so on, which the member renews with each heartbeat.
+**Which claim wins** (`merge_claims`). A claim has two parts. The first says which node has the member's name: the id of
+its data directory, its incarnation and its state. The second has the member's own data: address, role, applied index
+and so on, which the member renews with each heartbeat.
 
 1. The higher incarnation wins, as a whole. Of equal incarnations, the higher directory id wins.
 2. Within one incarnation the worse state wins, together with the data of the later heartbeat.

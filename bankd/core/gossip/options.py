@@ -1,8 +1,8 @@
-"""The options of the SWIM gossip protocol (the *mesh*), and its source of randomness.
+"""The options of the gossip protocol, and its source of randomness.
 
 Times are in nanoseconds. The period is the basic unit: in each period, a member probes one other member. If no ack
-arrives, it asks other members, the *helpers*, to ping the target. If that fails too, the target is suspected, and is
-declared dead after the suspicion timeout. In a *push/pull*, two members exchange their whole tables of members.
+arrives, it asks helpers to ping the target. If that fails too, the target is suspected, and is declared dead after the
+suspicion timeout.
 """
 
 from typing import Final, Protocol

@@ -11,8 +11,8 @@ round, so it probes each member within two rounds.
 A helper that gets no ack answers with a nack, which proves that the helper is reachable. If no helper answers at all,
 the prober itself may be the slow one, and its awareness score rises. With a higher score each probe takes more periods.
 
-A `Claim` has a member's name, address and state, and a `Record` is its entry in the member table. Deadlines use the
-*awake clock* (`awake_ns`), which leaves out the time in which this node was paused (awareness.py).
+A `Record` is a member's entry in the member table. Deadlines use the awake clock (`awake_ns`), which leaves out the
+time in which this node was paused (awareness.py).
 """
 
 from typing import Final

@@ -1,7 +1,6 @@
 """Push/pull: two members exchange their whole tables (anti-entropy). This finds what no broadcast reached.
 
-A member's *table* has one *claim* for each node that it knows: that node's incarnation, state and address. The *mesh*
-is the set of all gossiping nodes. `PushPull` messages come in three forms:
+A member's table has one claim for each node that it knows. `PushPull` messages come in three forms:
 
     table request    PushPull without members, reply wanted            from a node that joins, to a seed
     table            all members that the sender knows, reply wanted   the answer to a request; also at intervals

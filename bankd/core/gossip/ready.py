@@ -1,4 +1,4 @@
-"""The output of the gossip protocol (the *mesh*): messages for its I/O *driver* to send, and events to log.
+"""The output of the gossip protocol: messages for the driver to send, and events to log.
 
 `Mesh.ready()` returns each item once. The protocol tolerates loss, so the driver drops a message that it cannot
 send immediately.

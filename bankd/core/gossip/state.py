@@ -1,7 +1,6 @@
 """The state that the modules of one node's gossip protocol share: members, time, and the messages to send.
 
-`Mesh` (core.py) creates the state, and passes it to each module. This module makes no decisions. A *claim* is a
-statement of one member's incarnation, state and address, and every message carries some claims.
+`Mesh` (core.py) creates the state, and passes it to each module. This module makes no decisions.
 """
 
 from typing import Final

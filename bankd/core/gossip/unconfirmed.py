@@ -1,8 +1,8 @@
 """Unconfirmed members: nodes that other members mention, and that have not answered this node yet.
 
-Gossip messages carry *claims*, which state a node's incarnation, state and address. One message can name a thousand
-nodes that do not exist. If they entered the member table, it would have no room for real members, and probes would find
-a dead member late. So this node pings each node that it only hears about, and adds it to the table when it answers.
+The claims in one message can name a thousand nodes that do not exist. If they entered the member table, it would have
+no room for real members, and probes would find a dead member late. So this node pings each node that it only hears
+about, and adds it to the table when it answers.
 
 This node also pings a known member if others report an implausibly high incarnation for it, because the report may be
 true. For example, a false claim has given this node a wrong address for the member, and the member has raised its

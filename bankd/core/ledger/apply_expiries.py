@@ -1,7 +1,7 @@
 """End the holds that are due, at the beginning of a log entry (K40).
 
-A hold reserves money, and is *due* once its expiry time has come. `Ledger.apply` calls this module before it runs the
-entry's commands. Each expiry releases the reserved money, and adds a row without an id to the history.
+`Ledger.apply` calls this module before it runs the entry's commands. Each expiry releases the reserved money, and adds
+a row without an id to the history.
 
 No command triggers an expiry, and no node looks at a clock: which holds expire follows from the state and the time of
 the entry. So each hold expires once, in the same row on every node, also after a change of the leader or a restore.

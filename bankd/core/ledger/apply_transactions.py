@@ -1,8 +1,7 @@
 """Apply transactions: run their legs, keep all of them or none, and record their rows (K23 to K25).
 
-`Ledger.apply` calls this module. Each leg becomes one *row* of the history, and a transaction with several legs has a
-*header* row before them. A row's optional fields are its *values* (core/columns.py). A *chain* is a sequence of legs
-that together pay one amount (rules.py).
+`Ledger.apply` calls this module. Each leg becomes one row, and a transaction with several legs has a header row before
+them.
 
 For each transaction, the first rule that applies decides:
 

@@ -3,8 +3,7 @@
 A batch of transfers has one column for each field, and no object for each transfer. `core.columns` lists the fields.
 The transactions of a request are kept in columns, too, which can be read as a sequence of objects.
 
-The ledger records each transfer or leg as a *row* of the history. A row's optional fields are its *values*, a mapping
-by column name. An `index` is a Raft log index. Ids are idempotency keys, so a retry gets the *first outcome* again.
+Ids are idempotency keys, so a retry gets the first outcome again.
 
 See docs/reference/rules.md for codes such as K23, and docs/reference/guarantees.md for M9.
 """

@@ -6,11 +6,11 @@ The outcome of a command depends on only three parts of the ledger:
 - the accounts and holds that the command names;
 - what is recorded under the command's own ids, and under the ids of the transfers that it reverses.
 
-So a dry run can decide the command on a copy of just these parts, an *excerpt* (K37).
+So a dry run can decide the command on a copy of just these parts, an excerpt (K37).
 
 reads/dry_runs.py makes the copy, and partial_ledger.py runs the commands on it. A long dry run takes several requests.
-The node keeps no state between them, so the client *carries* the changed parts from one request to the next. A *row* is
-one recorded transfer or leg, and a *request id* is the idempotency key of an account opening.
+The node keeps no state between them, so the client *carries* the changed parts from one request to the next. A request
+id is the idempotency key of an account opening.
 
 See docs/reference/rules.md for codes such as K37.
 """

@@ -1,8 +1,7 @@
 """The state of a ledger at one log index, as the blocks that a snapshot stores. `restore` makes a ledger of them.
 
-`Ledger.freeze` creates the view, and the node writes it to disk in the background. *Rows* are the recorded transfers,
-and *requests* the recorded requests to open an account. Both are numbered from 0, and the oldest ones are *spilled* to
-history files, which a snapshot only lists.
+`Ledger.freeze` creates the view, and the node writes it to disk in the background. A snapshot only lists the history
+files, so the blocks lack the spilled rows and requests.
 """
 
 from array import array

@@ -2,13 +2,13 @@
 
 The rules are K16, K23, K27 to K33, K38 to K45, K52 to K58, K61 and K62 in docs/reference/rules.md.
 
-Clients call this module before they send, nodes before they propose, and the ledger before it applies. The *fast path*
+Clients call this module before they send, nodes before they propose, and the ledger before it applies. The fast path
 functions are shortcuts that recognize common valid transactions; all others get the full check, `validate_transaction`.
 
-`values` are the optional fields of a leg or of a transaction. The fast path calls those of a transaction `notes`.
+The fast path calls the values of a whole transaction `notes`.
 
-A leg with `continues` pays what the leg before it left unpaid, which forms a *chain*. A *waterfall* is a chain from one
-source to several targets. A leg with `rest` has no amount, and stands for all that its hold still reserves.
+A leg with `continues` pays what the leg before it left unpaid, which forms a chain. A leg with `rest` has no amount,
+and stands for all that its hold still reserves.
 
 A request with one invalid transaction is refused as a whole, and all its ids stay free. The refusal names the
 transaction in `metadata["row"]`, counted from 0, and the leg in `metadata["leg"]`, counted from 1.

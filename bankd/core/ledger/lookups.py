@@ -1,11 +1,10 @@
 """Look up rows by id, and ask for those that may be in history files.
 
-A *row* is one recorded transfer or leg. Old rows are *spilled* from memory to history files, but `Ledger` still needs
-them to detect retries, to check reversals, and to answer reads.
+`Ledger` still needs spilled rows to detect retries, to check reversals, and to answer reads.
 
 The ledger does no I/O. An id is *in doubt* if the index of the history files cannot rule out that they contain it. An
-entry or a read with such an id returns `RowsWanted`. The *driver*, the code around the ledger, then reads the files,
-passes the result to `supply`, and repeats the entry or the read. Only the latest result is kept.
+entry or a read with such an id returns `RowsWanted`. The driver then reads the files, passes the result to `supply`,
+and repeats the entry or the read. Only the latest result is kept.
 
 M5 is the guarantee that no state has only some rows of a transaction (docs/reference/guarantees.md).
 """

@@ -1,9 +1,9 @@
 """Decide the commands of a dry run on a small ledger that has only an excerpt of the whole one.
 
-An *excerpt* (excerpt.py) is a copy of the accounts, holds and recorded transfers (rows) that the commands name. `State`
-makes such copies. `decide` builds a temporary `Ledger` from one, and applies the commands with the real code, so no
-rule is written twice. The recorded rows of the excerpt are passed in as a `ReadBack`, like rows from history files, so
-they need no place in the ledger's columns.
+`State` copies the accounts, holds and rows that the commands name into an excerpt (excerpt.py). `decide` builds a
+temporary `Ledger` from it, and applies the commands with the real code, so no rule is written twice. The recorded rows
+of the excerpt are passed in as a `ReadBack`, like rows from history files, so they need no place in the ledger's
+columns.
 
 The work is done in steps of a few milliseconds. A node does other things between them, and a client takes them all at
 once (`finish`).

@@ -1,7 +1,6 @@
 """Record new rows, and compare a retry with the recorded row, both for batches of transfers and for transactions.
 
-A *row* is one transfer or leg in the history, and its *values* are its optional fields (core/columns.py).
-`Ledger.apply` makes one `Recorder` for each log entry. It then hashes the recorder's `trace` into the *state digest*,
+`Ledger.apply` makes one `Recorder` for each log entry. It then hashes the recorder's `trace` into the state digest,
 which nodes compare to detect that their states differ.
 
 See docs/reference/rules.md for codes such as K5.

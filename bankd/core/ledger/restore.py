@@ -1,4 +1,4 @@
-"""Rebuild a ledger from the blocks of a snapshot. The first block, the *head*, says how many rows follow.
+"""Rebuild a ledger from the blocks of a snapshot. The first block, the `StateHead`, says how many rows follow.
 
 The restored ledger behaves exactly as the original: with the same answers, retries and digests (S3, C04).
 
@@ -7,7 +7,7 @@ The restored ledger behaves exactly as the original: with the same answers, retr
         builder.add(block)
     ledger = builder.finish()
 
-If the oldest rows were *spilled* to history files, the blocks lack them, and `LedgerBuilder(spilled)` describes the
+If the oldest rows were spilled to history files, the blocks lack them, and `LedgerBuilder(spilled)` describes the
 files.
 
 Each block is checked before it is added. So the result is a ledger with all its invariants, or `StateInvalid`. Blocks

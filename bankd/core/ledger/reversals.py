@@ -1,8 +1,8 @@
 """Track how much of each transfer can still be reversed, while a log entry is applied (K20).
 
-A reversal returns money of an earlier transfer, its *original*. The original, or other reversals of it, may be among
-the new rows of the same entry, which are not recorded yet. So the remaining amount of an original is looked up once,
-cached, and then updated row by row. The time for an entry thus does not depend on which originals it reverses.
+The original of a reversal, or other reversals of it, may be among the new rows of the same entry, which are not
+recorded yet. So the remaining amount of an original is looked up once, cached, and then updated row by row. The time
+for an entry thus does not depend on which originals it reverses.
 
 See docs/reference/rules.md for K20.
 """

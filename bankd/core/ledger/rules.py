@@ -2,9 +2,8 @@
 
 They are K26 to K32, K38 to K45, K52 to K58 and K61 to K63 in docs/reference/rules.md. M1 is in guarantees.md.
 
-A *leg* is one operation of a transaction, such as "move 500 from ann to bob". apply_transfers.py and
-apply_transactions.py, the *appliers*, pass each leg to `Rules`. If ann has only 300 available, `Rules.transfer` returns
-INSUFFICIENT_FUNDS and 300. A leg's `values` are its optional fields. These change how it is decided:
+The appliers pass each leg, such as "move 500 from ann to bob", to `Rules`. If ann has only 300 available,
+`Rules.transfer` returns INSUFFICIENT_FUNDS and 300. These `values` of a leg change how it is decided:
 - `up_to`: move as much of the amount as the source can pay. With `sweep`, do not take the source below 0.
 - `to_ceiling`: move as much as fits below the target's ceiling.
 - `continues`: pay what the previous leg left unpaid.
@@ -18,9 +17,6 @@ rolled back if a later leg is refused (`undo`).
 
 To *admit* an amount is to test it against floors, ceilings and velocity limits. A hold is admitted like a transfer, and
 later tests count it as if it were paid. So a capture needs no test, except for an excess. An extension needs its own.
-
-A *chain* is a sequence of legs that together pay one amount from several sources. A *waterfall* is a chain that pays
-from one source to several targets, and fills each target up to its ceiling.
 
 The legs must be well formed (`leg_validation`), and their ids new. The appliers decide what is recorded.
 """

@@ -1,7 +1,7 @@
-"""What the ledger and its driver tell each other about *spilled* rows: those that are in history files.
+"""What the ledger and its driver tell each other about spilled rows.
 
-The ledger does no I/O, and the *driver* is the code around it that does. Each `...Wanted` class here is a request from
-the ledger, and each `...Read` class is a response from the driver.
+The ledger does no I/O. Each `...Wanted` class here is a request from the ledger, and each `...Read` class is a response
+from the driver.
 
 There are two kinds of rows: recorded transfers, and recorded requests to open an account. Each kind is numbered from 0
 since the bank's first one, and no row ever changes. The driver writes the oldest ones to history files of equal length,

@@ -1,7 +1,6 @@
 """The fast path for transactions: accept those that need no rule, and leave all others to the rules.
 
-apply_transactions.py tries this path first, because the full rules (rules.py) are slower. Each leg is a *row*, and a
-transaction with several legs has a *header* row before them. A row's *values* are its optional fields.
+apply_transactions.py tries this path first, because the full rules (rules.py) are slower.
 
 It accepts a transaction if each of its legs is a transfer, a hold or a final capture that keeps its accounts within the
 bounds `lowest` and `highest` (`state/accounts.py`), and has no value that needs a rule, such as `up_to` or `reverses`.

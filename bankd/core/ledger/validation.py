@@ -1,7 +1,7 @@
 """Validate account openings and batches of transfers, without reading any state (K1-K6, K16).
 
 A request that is refused here enters no log, and its id stays free. A `validate_...` function returns a `Refusal` or
-None, and a `..._well_formed` function is a quick test of many values. A *row* is one transfer of a batch.
+None, and a `..._well_formed` function is a quick test of many values.
 
 The same rules are used by clients before they send, by nodes before they propose, and by the ledger when it applies an
 entry. The ledger needs them because a row in the log must get the same outcome on every node, even if the node that

@@ -13,9 +13,9 @@ message (paper figure 2, "all servers"), and passes each message to the module t
     membership            learners, joint consensus                     paper 6; thesis 4.2
     refill                a voter that lost entries it acknowledged     paper 5.4.3
 
-The *driver* is the code that runs this state machine. It passes in events, calls `ready()`, and does what the `Ready`
-says (see ready.py). Only one thread may call `Raft`. Nothing here blocks, reads a clock or does I/O, so the same calls
-and the same random numbers give the same run. No message from a peer can make a method raise.
+The driver passes in events, calls `ready()`, and does what the `Ready` says (see ready.py). Only one thread may call
+`Raft`. Nothing here blocks, reads a clock or does I/O, so the same calls and the same random numbers give the same run.
+No message from a peer can make a method raise.
 
 Appends and read heartbeats are created by `ready()`, so that all proposals and reads since its last call are batched.
 An empty `Ready` is one shared object, so calling `ready()` often is cheap.

@@ -3,8 +3,6 @@
 `Raft.propose`, `change_members`, `revert_change` and `transfer_leadership` raise them before anything changes, so a
 retry is always safe. The replica catches them and answers its callers. Messages from peers never raise.
 
-A *refilling* node has lost entries from its disk, and counts in no quorum until it has them again (refill.py).
-
 See tests/FAULTS.md for R07.
 """
 

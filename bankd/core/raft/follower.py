@@ -10,8 +10,7 @@ lost the end of the log (`AcknowledgedEntriesLost`). A peer must not be able to 
 ignored and reported (`MessageIgnored`). An append is merged into the log only if all its entries come after the commit
 index, so no message can truncate committed entries.
 
-`state.refill` is set while this node recovers entries that its disk has lost. The node then counts in no quorum until
-its log reaches the *barrier*, an index that the leader sends in a heartbeat (refill.py).
+`state.refill` is set while this node is refilling. The leader then sends the barrier in a heartbeat (refill.py).
 
 A follower lacks *room* if it is short of disk space or memory (`State.takes_commands` is false). It then ignores
 snapshots and appends, as it does while its disk is stalled. It still answers heartbeats. So it counts in the quorum for

@@ -10,7 +10,7 @@
 3. The target's vote request has a newer term, and the old leader steps down. If that does not happen within an
    election timeout, the leader continues as before.
 
-A *refilling* voter, which is still recovering entries that its disk lost (refill.py), cannot be the target.
+A refilling voter cannot be the target.
 
 See tests/FAULTS.md for R13.
 """

@@ -3,8 +3,7 @@
 Each message names its sender, its receiver and the sender's term. `wire/peers/raft_codec.py` encodes them, and
 `proto/raft.proto` documents the format.
 
-A node that is *refilling* has lost entries from its disk. It marks its responses with a random nonce, and counts in no
-quorum until its log reaches the *barrier*, an index that the leader sets (refill.py).
+A refilling node marks its responses with a random nonce (refill.py).
 
 Sources: Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm" (2014), figure 2;
 Ongaro's thesis (2014): leadership transfer 3.10, ReadIndex 6.4, pre-vote 9.6.

@@ -8,9 +8,9 @@ The follower's answers change the state. If an append stays unanswered for too l
 to a heartbeat restarts replication, so a lost message cannot stop it for good. Each follower has its own window, which
 limits the memory that a stuck follower can occupy.
 
-A *refilling* follower has lost entries from its disk. It identifies that loss by a random nonce, and counts in no
-quorum until its log reaches the *barrier*, an index that the leader sets (refill.py). The leader first confirms with a
-*heartbeat round*, a numbered heartbeat that a quorum answers, that it still led when it set the barrier.
+A refilling follower identifies its loss by a random nonce, and the leader sets a barrier for it (refill.py). The leader
+first confirms with a *heartbeat round*, a numbered heartbeat that a quorum answers, that it still led when it set the
+barrier.
 
 Sources: thesis 10.2.1 (pipelining), paper section 7 (snapshots); the states are those of etcd-io/raft.
 """

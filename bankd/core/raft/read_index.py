@@ -22,8 +22,8 @@ changes or does not answer within an election timeout. Every read gets an answer
 
 If the leader and that follower form a quorum, as in a cluster of three, a forwarded read needs no round. The follower
 had not voted in a newer term when it sent the request, and the leader has not when the request arrives. So no newer
-leader can have committed anything before the read. A *refilling* follower, whose disk has lost entries (refill.py), may
-have forgotten its vote, so its reads wait for a round.
+leader can have committed anything before the read. A refilling follower may have forgotten its vote, so its reads wait
+for a round.
 
 Limits: if the followers answer heartbeats but cannot write, reads wait for the no-op without a time limit. Their
 number is limited by `reads_waiting_max`.

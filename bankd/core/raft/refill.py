@@ -1,8 +1,8 @@
 """Let a voter that lost acknowledged entries count in quorums again. This module is that voter's side of the protocol.
 
-Raft relies on disks that do not forget. A node that knows that its disk lost entries starts as *refilling*, with a
-nonce: a random number other than 0, drawn for this one start. The leader gives it a *barrier*: the log index that it
-must reach before it counts again.
+Raft relies on disks that do not forget. A node that knows that its disk lost entries starts as refilling, with a nonce:
+a random number other than 0, drawn for this one start. The leader gives it a barrier: the log index that it must reach
+before it counts again.
 
     node with nonce 7                         leader
     any answer, refilling=7          ------>  The nonce is new: forget what this node acknowledged, and set its

@@ -8,9 +8,9 @@ read; no message is sent for it alone.
 Rules:
 - A new leader first appends a no-op. Until it is committed, the commit index may be too low (5.4.2, 6.4).
 - The leader counts replicas only for entries of its own term. Older entries are committed with them (5.4.2, figure 8).
-- A *refilling* follower has lost entries from its disk, and says so with a nonce in its responses. It receives
-  everything, but counts in no quorum until it reaches its *barrier*: the leader's last index when the nonce first
-  arrived. The leader sends the barrier only after a round of heartbeats has confirmed its leadership (refill.py).
+- A refilling follower puts a nonce into its responses. It receives everything, but counts in no quorum until it reaches
+  its barrier: the leader's last index when the nonce first arrived. The leader sends the barrier only after a round of
+  heartbeats has confirmed its leadership (refill.py).
 - A lost append is noticed when a heartbeat is answered and the append has been unanswered for `heartbeat_ticks`. The
   leader then sends an append without entries, and the follower's answer says what is missing.
 

@@ -12,8 +12,7 @@ The follower says where to continue, so nothing depends on the leader's memory. 
 connection or a change of leader, the leader asks again, and a snapshot with the same content id continues where it
 stopped. Only one chunk is in flight to a follower, so that a snapshot does not fill the link and the disks.
 
-`Replication` calls these functions. The *driver*, the I/O code around Raft, reads the chunks (`ChunkWanted`, then
-`send_chunk`).
+`Replication` calls these functions. The driver reads the chunks (`ChunkWanted`, then `send_chunk`).
 
 The leader finishes a snapshot that it has begun to send, even when it has a newer one. So that a slow follower never
 has to start over (R16), the driver keeps the snapshot readable, and `compactable_index` keeps the entries after it. On

@@ -1,7 +1,7 @@
 """What a Raft node reports about itself: for its driver, for the replica, and for operators.
 
-The *driver* is the code that runs the pure Raft state machine, and does its I/O. A node uses the newest configuration
-in its log, committed or not. So different nodes *may use* the newest committed configuration, or any later one.
+A node uses the newest configuration in its log, committed or not. So different nodes *may use* the newest committed
+configuration, or any later one.
 """
 
 from bankd.core.raft.configurations import Addresses, ConfigurationCodec, ConfigurationEntry

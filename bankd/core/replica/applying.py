@@ -1,7 +1,7 @@
 """Apply committed entries to the ledger in log order, and answer the calls that they contain.
 
 `Replica` (core.py) appends committed entries to the `backlog`, and calls `apply` with a time budget, so that a long
-backlog never delays heartbeats. The *driver* is the code around the replica that does the I/O.
+backlog never delays heartbeats.
 
 For entries that this node proposed, the decoded commands are still in memory (`writes`). Other entries are decoded
 here.
@@ -17,11 +17,10 @@ have started from a snapshot that an old release took, and whose configuration l
 When a snapshot is due (`snapshot_policy`), nothing more is applied until `schedule_next_snapshot`, because the
 snapshot must have the state at exactly this index.
 
-Old transfers (*rows*) are not in memory, but in history files. An entry may need some of them, for example to tell
-whether an id was used before. `apply` then sets `wanted`, and applies nothing more until the driver has read these rows
-and called `supply`. `wanted` also prefetches the rows for the following entries. Otherwise nearly every large batch
-of random ids would wait for a read of its own, because in a long history the in-memory index cannot rule out all its
-ids.
+An entry may need spilled rows, for example to tell whether an id was used before. `apply` then sets `wanted`, and
+applies nothing more until the driver has read these rows and called `supply`. `wanted` also prefetches the rows for the
+following entries. Otherwise nearly every large batch of random ids would wait for a read of its own, because in a long
+history the in-memory index cannot rule out all its ids.
 """
 
 from collections import deque

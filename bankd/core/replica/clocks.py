@@ -1,8 +1,7 @@
 """Compare wall clocks with the other nodes, so that one wrong clock cannot set the bank's time (K15).
 
-The leader gives each log entry a timestamp, and this *log time* never goes back. So one entry from a clock that is ten
-years ahead would date all later transfers, and a clock that is behind would book into a month whose statements are
-already sent.
+Log time comes from the leader's clock, and never goes back. So one entry from a clock that is ten years ahead would
+date all later transfers, and a clock that is behind would book into a month whose statements are already sent.
 
 1. Every node asks the other voters for their wall clocks: when it connects, when a voter is added, and once a second.
    So a node knows their clocks before it is elected.

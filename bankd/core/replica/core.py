@@ -1,8 +1,8 @@
 """A replica: Raft orders the commands, the ledger applies them, and every caller gets an answer.
 
-The replica does no I/O. The *driver*, the code around it, passes in events with `step`, then calls `ready()` once and
-carries out the effects (docs/internals/architecture.md). One such cycle is a *turn*. All writes that wait become
-**one** log entry. Committed entries are applied in log order. Those that are not applied yet are the *backlog*.
+The replica does no I/O. In each turn, the driver passes in events with `step`, then calls `ready()` once and carries
+out the effects (docs/internals/architecture.md). All writes that wait become **one** log entry. Committed entries are
+applied in log order.
 
 Rules:
 - The clocks are parameters: `now_ns` is the driver's monotonic clock, `wall_ns` its wall clock. Entries get `wall_ns`

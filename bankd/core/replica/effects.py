@@ -1,7 +1,7 @@
 """What a replica asks its driver to do, as plain values.
 
-The replica does no I/O. `Replica.ready()` returns `Effects`, and the *driver*, the code around the replica, carries
-them out and reports back with the events of events.py.
+The replica does no I/O. `Replica.ready()` returns `Effects`, and the driver carries them out and reports back with the
+events of events.py.
 
 `send_now` and `persists` can be carried out in any order, or at the same time. Messages that must wait for a write are
 in that write (`Persist.then_send`). A call's `reply_to`, the driver's handle for the caller, comes back exactly once,

@@ -1,8 +1,7 @@
 """Schedule the reads of history files that the driver performs for the ledger.
 
 Old transfers are in files on disk, and the ledger does no I/O. It returns a request, a `Wanted`, which the replica
-passes to `want`. The replica hands the result of `take` to its *driver*, the I/O code, and calls `arrived` for each
-response.
+passes to `want`. The replica hands the result of `take` to its driver, and calls `arrived` for each response.
 
 A log entry that needs rows from a file blocks all later entries, so its read starts at once. Reads for clients are
 queued and limited in number, so that they do not delay the read for an entry for long.

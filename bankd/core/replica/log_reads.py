@@ -1,7 +1,7 @@
 """Answer `ReadLog` from the log and the digests that a node has in memory anyway.
 
-A backup uses `ReadLog` to fetch the applied entries after a log index. A *digest* is the hash of the ledger's state
-after an entry. The ledger describes its newest state in a `LogPage`, and the replica then adds the entries here.
+A backup uses `ReadLog` to fetch the applied entries after a log index. The ledger describes its newest state in a
+`LogPage`, and the replica then adds the entries here.
 
 The node does not delay log compaction for a reader. So a slow backup never holds a node back, and never fills its disk.
 """

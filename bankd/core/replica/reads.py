@@ -1,7 +1,7 @@
 """Decide when a read can be answered: shared ReadIndex rounds, and waits for an applied index.
 
 `Replica` (core.py) passes each read to `Reads.begin`, and answers those that `take_answerable` returns. A read's mode
-says how fresh the state must be. The *driver* is the I/O code around the replica.
+says how fresh the state must be.
 
 1. A linearizable read joins the next *round*, which asks Raft for a read index. While a round is in progress, new
    reads wait for the one after it. So any number of readers costs one round trip at a time. If the quorum is far away
@@ -14,7 +14,7 @@ says how fresh the state must be. The *driver* is the I/O code around the replic
 4. An `at_least` read and a request for the state digest wait only for their index.
 5. Reads that can be answered are handed out in the order in which they became answerable.
 6. If an answer needs transfers from history files, the read waits once more, until the driver has read them.
-7. A long page of a listing is read in several *parts*. After each, the read waits behind the others (`with_part`).
+7. A long page of a listing is read in several parts. After each, the read waits behind the others (`with_part`).
 
 Invariant: a linearizable read is answered only after a round that started after the read arrived.
 Invariant: at most FAR_IN_FLIGHT_MAX (core/distance.py) rounds are in progress.

@@ -9,9 +9,8 @@ total reaches the next whole number. For example, with limits of 1,000 entries a
 that have 4 MB. Two separate counters would keep both limits too, but their snapshots would often follow each other
 closely. The log is kept from the second newest snapshot, and would then be very short.
 
-*History files* store old transfers and old requests to open an account, both called *rows*, so snapshots leave them
-out. In a cluster with history files, a snapshot costs little more than writing the accounts. There a snapshot is also
-due:
+Snapshots leave out the spilled transfers and requests, which both count as rows here. In a cluster with history files,
+a snapshot costs little more than writing the accounts. There a snapshot is also due:
 - after each entry that brings the transfers, or the requests, to a multiple of `rows`, which is half a history file.
   Rows leave the memory only with a snapshot, and a snapshot at the end of a file contains almost no rows itself. So
   the memory and the log stay near the size of one file. The snapshot in the middle of a file speeds up a restart, which

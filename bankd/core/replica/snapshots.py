@@ -1,7 +1,7 @@
 """Take snapshots when they are due, and compact the log after them.
 
-`Replica` (core.py) calls this module, and its *driver* does the I/O. To *freeze* the state is to take a view of the
-ledger that later entries do not change, so that it can be written in the background.
+`Replica` (core.py) calls this module, and its driver does the I/O. The replica freezes the ledger's state, so that the
+driver can write it in the background.
 
     a snapshot is due or requested          freeze the state, and pass `SnapshotDue` to the driver
     the driver has written it               `SnapshotSealed`: it can be sent to followers, and the log is compacted
@@ -15,9 +15,9 @@ replaces the second. So a slow disk skips regular snapshots, but never takes the
 An *extra* snapshot is taken when a call requests one, or when the newest one is damaged. It has the state at the time
 when it starts, and does not shift the indexes at which the regular ones are due.
 
-Writing a snapshot also *spills* the oldest transfers: it writes them to immutable history files. Once the snapshot is
-durable, `forget` evicts them from memory, in steps. The next snapshot is written only after that. So no transfer is
-evicted while a snapshot needs it.
+Writing a snapshot also spills the oldest transfers to history files. Once the snapshot is durable, `forget` evicts them
+from memory, in steps. The next snapshot is written only after that. So no transfer is evicted while a snapshot needs
+it.
 
 The log is compacted up to where **two** snapshots cover it, in memory as on disk. So a follower that missed less than
 one snapshot's worth of entries finds them in the log, and a damaged newest snapshot does no harm.

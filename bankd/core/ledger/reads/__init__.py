@@ -1,12 +1,13 @@
 """The reads that take more than a lookup: histories, changes, holds, past balances, sums, turnover and dry runs.
 
-These terms recur:
+The ledger does no I/O, so a read that needs spilled rows returns a request such as `PageWanted`, and the driver reads
+the files for it. These terms recur:
 
-- A *row* is one record of the history: a transfer, a leg, or the header of a transaction. Rows and accounts are
-  numbered in the order of their creation.
-- Old rows are *spilled* from memory to history files. The ledger does no I/O, so a read that needs them returns a
-  request such as `PageWanted`. The *driver*, which is the code around the pure core, reads the files for it.
-- A *tenant* is a caller that may read only the accounts with certain prefixes, which a query has in `within`.
+- A query's `within` has the prefixes of the accounts that a tenant may read, and is empty for other callers.
+- A *part* is as much of a page as one call of the ledger returns. It takes a few milliseconds at most, so that no query
+  blocks the node. It has rows from memory or from history files, never from both (full_pages.py).
+- The *hints* of a search for payments are the amounts or refunds that it looks for. To *sift* rows is to drop those
+  that the hints rule out (sieve.py).
 - In names, "behind" means "after" in log order.
 
 Numbers such as K49 refer to docs/reference/rules.md.

@@ -1,7 +1,6 @@
 """Export all accounts or all rows of the history in blocks, for bulk readers.
 
-`Ledger.read` calls `find_blocks` for a `ReadBlocks` query. A *row* is one recorded transfer or leg of a transaction,
-and a *block* has up to ROWS_MAX rows or accounts, as columns.
+`Ledger.read` calls `find_blocks` for a `ReadBlocks` query. A block has up to ROWS_MAX rows or accounts, as columns.
 
 The blocks have the format of snapshots and history files. So the node builds no record per row, and does not even
 decode the rows that are in files. It keeps no cursor either, because accounts and rows have the same numbers on every

@@ -5,9 +5,8 @@ of entry 40. A position depends only on the log, so it means the same on every n
 an upgrade. The list of changes is append-only. Places count rows of every kind, so a position does not depend on the
 `kinds` that a query selects (K35).
 
-A *row* is one recorded transfer or leg, and a `number` identifies an account. Both count up in log order, so a page
-merges two ranges. Old rows are *spilled* to history files, which the *driver* (the I/O code around the ledger) reads on
-request. The rows of one page are all from memory, or all from files.
+The numbers of rows and of accounts both count up in log order, so a page merges two ranges. The driver reads spilled
+rows on request. The rows of one page are all from memory, or all from files.
 
 Within an entry, account openings are listed first. A transaction may really have opened an account after other rows of
 the entry, but the ledger does not record that order.

@@ -1,12 +1,9 @@
 """Decide whether a row belongs on a page of the history. Rows in memory and in history files get the same test.
 
-A *row* is one recorded transfer or leg. It has accounts, an amount and a status, and optional *values* such as a memo,
-which are stored by column name. history.py and the readers of history files apply the filters of a `ListTransfers`
-query with these functions. Each `tests_...` function says whether a query needs a group of filters at all, so that the
-caller can skip the group.
+history.py and the readers of history files apply the filters of a `ListTransfers` query with these functions. Each
+`tests_...` function says whether a query needs a group of filters at all, so that the caller can skip the group.
 
-The account and the times of a query are not tested here: they choose which rows are read at all. `query.within` has the
-account prefixes that a restricted caller may read, and is empty for other callers.
+The account and the times of a query are not tested here: they choose which rows are read at all.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence

@@ -1,7 +1,7 @@
 """Answer dry runs: copy the state that their commands refer to, and apply the commands to that copy (K37).
 
-A dry run tells a client what its commands would do, and changes nothing. The copy is called an *excerpt*. The work is a
-generator, which the ledger advances in short steps so that it never blocks the node:
+A dry run tells a client what its commands would do, and changes nothing. The work is a generator, which the ledger
+advances in short steps so that it never blocks the node:
 
 1. Look up the ids that may be in history files.
 2. Copy the currencies, accounts and holds in one atomic step. This pins the log index and the time.
@@ -10,9 +10,9 @@ generator, which the ledger advances in short steps so that it never blocks the 
 4. Expire the holds that are due, as the next real entry would. This uses a separate copy, and may free funds.
 5. Apply the commands to the excerpt (`partial_ledger`).
 
-Two things adjust the excerpt before step 5. A client sends a long dry run as several queries, and *carries* the changes
-of the earlier ones over in `query.carried`, which overwrites the excerpt. And for a *tenant*, a caller that may read
-only the account prefixes in `query.within`, the data of other accounts is removed.
+Two things adjust this copy, the excerpt, before step 5. A client sends a long dry run as several queries, and carries
+the changes of the earlier ones over in `query.carried`, which overwrites the excerpt. And for a tenant, the data of the
+accounts outside `query.within` is removed.
 
 The ledger keeps applying entries between steps. If it writes a history file during steps 1 to 3, rows that step 1 did
 not look up may have left the memory, so these steps start over.

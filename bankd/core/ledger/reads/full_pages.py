@@ -1,8 +1,7 @@
 """Join the ledger's partial results into a full page of a list. replica/reads.py calls this after each part.
 
-The ledger answers a list query with a *part* of a page, so that no query blocks the node for more than a few
-milliseconds. A part has rows from memory or from history files, never from both, so it may be short or empty. The
-replica serves other reads, asks for the rest, and sends the joined parts to the client.
+The ledger answers a list query with one part of a page, which may be short or even empty. The replica serves other
+reads, asks for the rest, and sends the joined parts to the client.
 
 All parts are read as of the first part's log index, as all pages of a list are. The exception is a page of changes,
 whose later parts may include newer entries.

@@ -1,19 +1,17 @@
 """Answer `ListTransfers` for the ledger: find one page of the recorded transfers that match a query.
 
-A *row* is the sequence number of a recorded transfer or leg, and a `number` identifies an account (None: the query
-names no account). A *tenant* is a caller that may read only the account prefixes in `query.within`.
+An account `number` of None means that the query names no account.
 
 A `range` of rows is in the order of the page: its step is 1, or -1 with the newest row first. The code uses
 `rows[:: rows.step]` to get the same rows in ascending order.
 
-Each call returns one *part* of a page, and takes some milliseconds at most, however many transfers there are. plan.py
-decides which rows a part looks at, and where the page ends. full_pages.py joins the parts.
+Each call returns one part of a page, in a time that does not grow with the number of transfers. plan.py decides which
+rows a part looks at, and where the page ends. full_pages.py joins the parts.
 
 All pages show the transfers that were recorded before the first page was made (`Position`). Rows never change, so any
 node that has applied as much as the first one can answer the next page.
 
-Old rows are *spilled* from memory to history files. The ledger does no I/O, so it returns a `PageWanted` for them, and
-the *driver* around it reads the files. A part has rows from memory or from files, never from both.
+For spilled rows the ledger returns a `PageWanted`, and the driver reads the files.
 
 The rows of a prefix are merged from the index by account, if few accounts have the prefix. Otherwise all rows are read.
 

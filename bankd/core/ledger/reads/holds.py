@@ -1,7 +1,6 @@
 """Read the state of a hold, and list the open holds (K41).
 
-A hold reserves money for a later capture. It is *open* until nothing is reserved any more, and *due* if it is still
-open after its expiry time. `Ledger.read` calls this module for `GetHold` and `ListHolds`.
+`Ledger.read` calls this module for `GetHold` and `ListHolds`.
 
 A single hold is rebuilt from its rows in the history, which works for both open and ended holds. A list uses only the
 table of open holds, so it never needs a history file.

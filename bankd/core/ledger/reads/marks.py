@@ -1,8 +1,8 @@
 """Tell whether a position, or a page token, belongs to the history of this ledger.
 
-A client resumes a list of changes or transfers from a *position*. That is based on a log index, which would also be
-valid in any other bank. So the ledger returns a `Mark` with each position, and checks the mark when the client sends it
-back. A mark says two things:
+A client resumes a list of changes or transfers from a position. That is based on a log index, which would also be valid
+in any other bank. So the ledger returns a `Mark` with each position, and checks the mark when the client sends it back.
+A mark says two things:
 
 - Which bank the position is from: a hash of the id, log index and time of the bank's first account. The cluster's id
   would not do, because a restore changes it, and a cluster that is set up again with the same members gets the same

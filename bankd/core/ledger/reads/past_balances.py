@@ -1,17 +1,16 @@
 """Compute the balances of all accounts at a past time or log index, and list the accounts as they were then (K48).
 
-The ledger stores the current balances and the *rows* of the history, which are the recorded transfers, numbered in
-order. A query names its point in the past with a `Moment`: a log index, a time, or both, where 0 means "not given".
-Lists of accounts, sums and turnover reports get the balances at that moment from `PastBalances`, in one of two ways:
+The ledger stores only the current balances, and the rows of the history. A query names its point in the past with a
+`Moment`: a log index, a time, or both, where 0 means "not given". Lists of accounts, sums and turnover reports get the
+balances at that moment from `PastBalances`, in one of two ways:
 
 1. Usually few rows were recorded since the moment. Their amounts are then undone from the current balances.
 2. Otherwise a *walk* takes a copy of known balances, and replays or undoes rows until it reaches the moment.
 
-Balances are known at two points: before the bank's first row, and before the first row in memory. Older rows have been
-*spilled* to history files. A walk starts from the nearer point, so it reads at most half of the history, and for a
-recent month only the rows since. It runs in steps, between which the node answers other reads. A step covers some rows
-in memory, or one history file. The ledger does no I/O, so for a file it returns a `BalancesWanted`, and the *driver*
-around it passes the result to `supply`.
+Balances are known at two points: before the bank's first row, and before the first row in memory. A walk starts from
+the nearer point, so it reads at most half of the history, and for a recent month only the rows since. It runs in steps,
+between which the node answers other reads. A step covers some rows in memory, or one history file. For a file, the
+ledger returns a `BalancesWanted`, and the driver passes the result to `supply`.
 
 Arrays of balances are indexed by account number. Number 0 is the system account `@opening`, which pays the initial
 balance of each new account. No row records these payments, so its past balance is computed separately.

@@ -1,17 +1,16 @@
 """Decide which rows a page of the history looks at, and where it ends. Memory and history files share this code.
 
-A *row* is the sequence number of a recorded transfer. A page is built in *parts*, each short enough not to block the
-node. history.py and the reader of history files make a `Plan` for the query, and offer candidate rows to a `Part`.
+For each part of a page, history.py and the reader of history files make a `Plan` for the query, and offer candidate
+rows to a `Part`.
 
 Indexes *select* the rows of an account, of a few accounts, of a reference, of labels, and of value dates. All other
-conditions are tested on each selected row. A query is a *scan* if those tests may reject nearly all selected rows. For
+conditions are tested on each selected row. A query is a scan if those tests may reject nearly all selected rows. For
 example, in a search of one account for a word in the memo, the index selects the account's rows, and the word makes it
 a scan. A page of a scan ends after a fixed number of examined rows, even if it is not full. A page of any other query
 is full, or is the last one.
 
 So the end of a page depends on the history alone: not on which rows are in memory, nor on the state of an index. The
-exceptions are a page that would time out (`full_pages.may_stop_early`), and a query with *hints*, which are the
-optional prefilters of sieve.py.
+exceptions are a page that would time out (`full_pages.may_stop_early`), and a query with hints (sieve.py).
 
 See docs/reference/rules.md for K49.
 """

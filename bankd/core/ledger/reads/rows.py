@@ -1,7 +1,6 @@
 """Read many rows and holds by id (`GetRows`). The client library assembles its view of a payment from them.
 
-A *row* is one record of the history. A transaction with several legs has a *header* row under its own id, and a row
-`<id>#<n>` for each leg. A *tenant* is a caller that may read only the account prefixes in `query.within`.
+A transaction with several legs has its header row under its own id, and a row `<id>#<n>` for each leg.
 
 The reader sees what `GetTransaction` and `GetHold` would show it. Hidden rows and holds are left out before anything is
 counted, so they look exactly like missing ones (K49).

@@ -2,11 +2,10 @@
 
 A search for payments of 12.50 would otherwise send the whole history to the client, which adds up each payment's legs.
 
-A *row* is one recorded transfer, or one leg of a transaction. To *sift* rows is to drop those that cannot belong to a
-matching payment. history.py and the reader of history files do that before they build records.
+history.py and the reader of history files sift the rows before they build records.
 
 The client makes the final decision, and reads a whole payment if any of its rows is listed. So false positives are
-harmless, but a matching payment must keep a row. A query can have two *hints*:
+harmless, but a matching payment must keep a row. A query can have two hints:
 
 `totals` has the amounts that are searched for. Only the client knows which figures count as the amount of a payment
 (its `amounts_in`), but each of them results from adding some legs and subtracting others. For example, legs of 10 and 3
@@ -19,8 +18,7 @@ this batch of rows, or if a leg places a hold, whose figures later rows can chan
 Both hints thus keep the rows that place holds. The exception is a hold whose final capture the sieve has seen, because
 a list of payments shows the captures instead of that hold.
 
-A *tenant* is a caller that may read only the account prefixes in `query.within`. For a tenant, legs between other
-accounts count as 0, so that the result reveals nothing about their amounts (K49).
+For a tenant, legs between other accounts count as 0, so that the result reveals nothing about their amounts (K49).
 
 See docs/reference/rules.md for K49.
 """

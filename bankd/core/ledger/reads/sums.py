@@ -5,8 +5,8 @@ goes through the copy in steps, between which the ledger applies further entries
 from `past_balances`. If a query's prefix or settings select only a few accounts, these are looked up and added in one
 step, without a copy.
 
-Accounts and currencies are identified by *numbers*, which index the columns. `held` and `incoming` are the amounts that
-an account's outgoing and incoming holds reserve. They are not known for the past, so a past sum omits them, and reports
+The columns are indexed by the numbers of accounts and currencies. `held` and `incoming` are the amounts that an
+account's outgoing and incoming holds reserve. They are not known for the past, so a past sum omits them, and reports
 the sum of the positive balances instead.
 
 Limits: for a million accounts the copy takes 24 MB. So only one sum is computed at a time.

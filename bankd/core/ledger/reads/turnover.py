@@ -1,9 +1,8 @@
 """Find the turnover of a period: each account's opening balance, debits, credits and closing balance (K51).
 
-A *row* is one recorded transfer. Old rows are *spilled* to history files, which the *driver* (the I/O code around the
-ledger) reads when a step returns a `...Wanted`. A *group* is a named set of patterns for account ids, and *splits*
-divide the period into parts, such as months. A report counts each row either at its *record time*, when the ledger
-recorded it, or on its *value date*, which the client may have set to an earlier or later day.
+The driver reads spilled rows when a step returns a `...Wanted`. A *group* is a named set of patterns for account ids,
+and *splits* divide the period into parts, such as months. A report counts each row either at its *record time*, when
+the ledger recorded it, or on its value date, which the client may have set to an earlier or later day.
 
 A `Tally` computes one report as of one log index. It works in steps, between which the node serves other calls:
 

@@ -1,8 +1,8 @@
 """Sum up payments for a turnover report, thousands at a time, with numpy.
 
-The report gives four *figures* for each account over a period: the opening balance, the debits, the credits, and the
-count of debits and credits. A *line* of the report adds up a group of accounts. turnover.py feeds the payments in, and
-reads the figures out. Arrays are indexed by account number.
+The report gives four figures for each account over a period: the opening balance, the debits, the credits, and the
+count of debits and credits. turnover.py feeds the payments in, reads the figures out, and adds them up for each group
+of accounts. Arrays are indexed by account number.
 
 The boundaries of the period cut time into *parts*. A report on January and February, split by month, has these:
 

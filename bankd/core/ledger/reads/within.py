@@ -1,15 +1,13 @@
-"""Filter and redact the ledger for a *tenant*: a caller that may read only the accounts within some prefixes (K49).
+"""Filter and redact the ledger for a tenant, which may read only the accounts within some prefixes (K49).
 
-A *row* is one recorded transfer, one leg of a transaction, or the *header* that precedes the legs. A tenant sees the
-rows whose source or target is one of its accounts. But it must not learn the balance or the limits of another account,
-and a row can leak those in two ways:
+A tenant sees the rows whose source or target is one of its accounts. But it must not learn the balance or the limits of
+another account, and a row can leak those in two ways:
 
-- A refused row records *figures* that explain the refusal: how much was `available`, or the velocity limit that was
+- A refused row records figures that explain the refusal: how much was `available`, or the velocity limit that was
   `exceeded` and how much of it was used.
 - Some legs move only as much as they can: with `up_to` what the source has, and with `to_ceiling` what fits below the
-  target's ceiling. The flag and the amount together reveal that balance. In a *chain*, each leg with `continues` pays
-  what the legs before it left unpaid, so it reveals their balances, too. A *waterfall* is a chain from one source to
-  several targets.
+  target's ceiling. The flag and the amount together reveal that balance. In a chain, each leg with `continues` pays
+  what the legs before it left unpaid, so it reveals their balances, too.
 
 This module removes such fields, and hides a row if its mere existence is a leak. `bankd/server/auth/tenants.py` applies
 it to requests and responses.

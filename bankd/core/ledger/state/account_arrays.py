@@ -3,8 +3,8 @@
 A large batch touches accounts that are scattered in memory. A loop stalls on each cache miss in turn, while numpy lets
 the processor fetch many at the same time.
 
-An account's *number* is its index in the columns of `Accounts` (accounts.py), such as the array of balances. A *row* is
-one transfer of a batch. `apply_transfers` uses the two classes here, and the reads use the functions below them.
+The columns of `Accounts` (accounts.py), such as the array of balances, are indexed by account number. `apply_transfers`
+uses the two classes here, and the reads use the functions below them.
 
 The columns are changed in place. Only arrays of the standard library, bytes and plain numbers leave this module, so no
 numpy value reaches a response. An array cannot grow while numpy has a view of it, so no view outlives a call.

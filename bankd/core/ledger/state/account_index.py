@@ -1,8 +1,7 @@
 """The index by account: in which transfers an account took part, and its balance after each.
 
-`History` (reads/history.py) uses the index for account statements. A *row* is the sequence number of a recorded
-transfer, and a `number` identifies an account. The index keeps an ascending list of rows for each account, and a
-*position* is an index into that list.
+`History` (reads/history.py) uses the index for account statements. The index keeps an ascending list of rows for each
+account, and a `position` here is an index into that list.
 
 The index covers the transfers in memory; history files have a table of their own. Most nodes never need it, so the
 first query builds it, and later queries bring it up to date. That takes 1 to 5 s for a million transfers, so it is done

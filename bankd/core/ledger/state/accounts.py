@@ -3,9 +3,8 @@
 The first account gets number 1, the next one number 2, and so on. Everything else is a column indexed by that number.
 So a recorded transfer names an account in four bytes, and a snapshot is a copy of columns.
 
-The *fast path* (apply_transfers.py) accepts a transfer without running the rules, if it leaves both balances between
-`lowest` and `highest`. A *frozen state* (frozen.py) is the view of the ledger that a snapshot stores. In a query,
-`within` has the prefixes of the ids that a restricted caller, a *tenant*, may read.
+The fast path (apply_transfers.py) accepts a transfer without running the rules, if it leaves both balances between
+`lowest` and `highest`.
 
 Invariants
 - Number 0 is `@opening`, which always exists. It pays every opening balance (K7).

@@ -1,7 +1,7 @@
 """The blocks in which a snapshot stores the ledger's state. Each block has a limited number of rows, as columns.
 
-frozen.py makes the blocks from a *frozen state*, which is the ledger at one log index, and restore.py rebuilds a ledger
-from them. They come in this order:
+frozen.py makes the blocks from the ledger at one log index, and restore.py rebuilds a ledger from them. They come in
+this order:
 
     StateHead · AccountRows ... · RequestRows ... · EntryRows ... · TransferRows ... · HoldRows ...
 

@@ -1,8 +1,8 @@
 """Map the rows of the history to the Raft log entries that recorded them, and back.
 
-A *row* is the sequence number of a recorded transfer. `Transfers` does not store a log index and a timestamp for each
-row, but once for each *run*: a range of rows that share both. An entry that opens accounts between its transfers has
-several runs. Old rows move to history files on disk, and their runs are then dropped.
+`Transfers` does not store a log index and a timestamp for each row, but once for each *run*: a range of rows that share
+both. An entry that opens accounts between its transfers has several runs. Old rows move to history files on disk, and
+their runs are then dropped.
 
 Invariant: the columns are equally long and ascend. An entry's rows may be partly in a history file and partly in
 memory, so the entry of the last row in the files keeps all its runs, as every later entry does. Thus the position of

@@ -1,12 +1,11 @@
 """Store the open holds, and find them by id, by expiry time and by account.
 
-A hold reserves money of a source account for a later payment to a target account (K38). It is *open* from when it is
-placed until it is captured, released or expired; after that only the history has it. It is *due* once its expiry time
-has come. The ledger's rules add and remove holds here, and reads/holds.py lists them.
+Once a hold has ended, only the history has it (K38). The ledger's rules add and remove holds here, and reads/holds.py
+lists them.
 
 Each hold is packed into one byte string, its *record*. Two sorted lists share the records: one by id, and one by
-expiry. With a UUID as its id, a record takes 128 bytes plus the name of the *caller*, the client that placed the hold.
-Objects would take three times as much, and the garbage collector would visit each of them. A record consists of:
+expiry. With a UUID as its id, a record takes 128 bytes plus the name of the caller that placed the hold. Objects would
+take three times as much, and the garbage collector would visit each of them. A record consists of:
 
     id · NUL · caller · the numeric fields of `OpenHold`, at fixed offsets from the end
 

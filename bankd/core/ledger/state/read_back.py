@@ -1,7 +1,7 @@
 """Rows that the driver has read back from history files, for the next `Ledger.apply` or `Ledger.read`.
 
-Old transfers (rows) are *spilled* from memory to history files, and the ledger does no I/O. So it asks the *driver*,
-the code around it, for the ids that it needs. lookups.py stores the result in `Transfers.read_back`.
+The ledger does no I/O, so it asks the driver for the spilled rows whose ids it needs. lookups.py stores the result in
+`Transfers.read_back`.
 """
 
 from collections.abc import Mapping

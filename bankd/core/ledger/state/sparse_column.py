@@ -1,7 +1,7 @@
 """An optional column of the recorded transfers, such as their memos. Only the rows that have a value take memory.
 
-A *row* is the sequence number of a recorded transfer. The column is two parallel sequences: the ascending rows that
-have a value, and those values. `Transfers` (transfers.py) has one such column for each optional field in use.
+The column is two parallel sequences: the ascending rows that have a value, and those values. `Transfers` (transfers.py)
+has one such column for each optional field in use.
 """
 
 from array import array

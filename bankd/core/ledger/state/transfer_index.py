@@ -1,7 +1,6 @@
 """The index of the recorded transfers in memory: from an id to its row, and from a row to its id.
 
-A *row* is the sequence number of a recorded transfer. `Transfers` (transfers.py) uses this index to detect retries, and
-to look up transfers. To *forget* a row is to evict it from memory, once a history file on disk has it.
+`Transfers` (transfers.py) uses this index to detect retries, and to look up transfers.
 
 An id is found in one of two ways. A large batch of ascending ids is usually searched by bisection (`SortedRuns`). Every
 other id is a key in one of 64 dicts, the *shards*, because a single dict would stall the node when it grows.

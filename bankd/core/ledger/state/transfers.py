@@ -1,15 +1,14 @@
-"""Store the history: one *row* for each transfer or other leg of a transaction, accepted or refused (K10).
+"""Store the history: one row for each transfer or other leg of a transaction, accepted or refused (K10).
 
-Rows are numbered from 0 since the bank began. The appliers `add` the ids of a Raft log entry and then `record` its
-rows, and the modules in reads/ query them. Old rows are *spilled* to history files on disk, and then evicted from
-memory (`forget`). `first_row` is the oldest row that is not evicted. The columns are trimmed only now and then, so they
-may begin earlier, at row `self.index.base`. Row `r` is at offset `r - base` in them. A `begin` and an `end` are a
-half-open range of rows, and a `number` identifies an account.
+The appliers `add` the ids of a Raft log entry and then `record` its rows, and the modules in reads/ query them. Spilled
+rows are evicted from memory (`forget`). `first_row` is the oldest row that is not evicted. The columns are trimmed only
+now and then, so they may begin earlier, at row `self.index.base`. Row `r` is at offset `r - base` in them. A `begin`
+and an `end` are a half-open range of rows.
 
 A transfer is a row in a few columns, which an index finds by its id. There is no object for each transfer, so the
 garbage collector has nothing to visit. With an id of 36 characters, a transfer takes 175 to 200 bytes of memory: 96 for
 the id, 32 for the row number, 20 to 40 for the dict, 8 for the list of ids, and 18 for the columns. A batch of
-ascending ids can be indexed as a *sorted run* (`SortedRuns`), which needs neither row numbers nor the dict. Each log
+ascending ids can be indexed as a sorted run (`SortedRuns`), which needs neither row numbers nor the dict. Each log
 entry takes another 24 bytes.
 
 Invariants
@@ -20,9 +19,8 @@ Invariants
   such a row was refused, `_unknown_pairs` has the ids of its source and its target. The row does not change if the
   account is opened later.
 - Only transfers and captures have an amount other than 0, so every sum over the rows that took effect is right.
-- A *reversal* returns money of an earlier transfer, its *original* (K20). `_reversals` maps an original's id to its
-  successful reversals in memory. An original has at most REVERSALS_MAX reversals, files included, and together they
-  return at most its amount.
+- `_reversals` maps an original's id to its successful reversals in memory (K20). An original has at most REVERSALS_MAX
+  reversals, files included, and together they return at most its amount.
 - `first_balances` has the balance of each account before `first_row`, by number. An account whose number is beyond
   the end of that array had its opening balance.
 
