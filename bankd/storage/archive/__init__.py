@@ -2,7 +2,21 @@
 
 The ledger is deterministic, so replaying the log on top of a snapshot rebuilds the bank at any later moment, and the
 stored digests verify the result. `bankd/shipper` writes an archive. This package defines the format, and has the code
-that reads it. Start with objects.py, which explains the layout and the terms.
+that reads it. Start with objects.py, which explains the layout.
+
+The glossary in docs/concepts.md has the archive's main words, and docs/operate/restore.md explains timelines, bases and
+forks. The code adds these:
+
+- The *store* is the folder or S3 bucket that holds an archive.
+- A *log object* holds consecutive log entries of one timeline, and is named by its first index. A timeline's log has no
+  gap, and can be replayed from any of its bases.
+- A timeline's object ORIGIN records where it began. Its object CURRENT records an end that it has reached, but is
+  updated only from time to time, so the log may reach further.
+- A *point* (`Point`) is the state of the bank after one log entry: the entry's index, the state digest, and times. Its
+  `last_write` is the digest after the last client write, so equal values mean equal writes.
+- A *moment* is a time or a log index to restore to.
+- The *marks* are the contents of FORKS (which timelines have diverged) and CHOICE (which one an operator has kept). The
+  timelines that the operator has not kept are *replaced*.
 
 | module | its job |
 |---|---|

@@ -3,15 +3,7 @@
 Each method returns `Work` (replica/jobs.py): a generator that yields one step for each request to the store. This lets
 a test interleave other shippers, faults and crashes between any two requests. All methods raise the errors of `Store`.
 
-The archive is a continuous backup, which a *shipper* uploads. objects.py has its layout. In short:
-
-- A *timeline* is one gapless history of the bank. It has *bases* (snapshots) and *log objects* (runs of log entries,
-  each named by its first index). Its object ORIGIN records where it began. Its object CURRENT records an end that it
-  has reached, but is updated only from time to time, so the log may reach further.
-- A *point* (`Point`) is the state of the bank after one log entry: the entry's index, the state's digest, and times.
-- A *head* is a timeline whose writes no other timeline contains. Normally there is exactly one.
-- The *marks* are the contents of FORKS (which timelines have diverged) and CHOICE (which one an operator has kept).
-- A *survey* reads the two ends of the timelines, and the marks.
+objects.py has the layout. A *survey* reads the two ends of the timelines, and the marks.
 """
 
 from bisect import bisect_right

@@ -1,8 +1,7 @@
 """Find out without a replay whether an archive can be restored, and whether a base can replace older ones.
 
-An archive has *timelines*, each a gapless history of the bank. A timeline consists of *bases* (snapshots) and the log
-after them, and a base refers to *history files* with the oldest transfers. `check_archive` is the quick check of
-`bankctl backup check`, which reads only listings and headers. `require_sound_base` runs before old bases are deleted.
+`check_archive` is the quick check of `bankctl backup check`, which reads only listings and headers.
+`require_sound_base` runs before old bases are deleted.
 """
 
 from collections.abc import Sequence

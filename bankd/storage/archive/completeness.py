@@ -1,9 +1,8 @@
 """Check that a backup archive has all objects that are needed to restore the latest state of a timeline.
 
-A *timeline* is one gapless history of the bank. Restoring it takes its newest *base* (a snapshot), the history files
-that the base lists, and the *log objects* with all later entries. None of them may be *cold*, that is, in a storage
-class such as Glacier. The check needs only listings and a few headers (*summaries*). The functions are generators that
-yield their requests to the store (replica/jobs.py).
+Restoring a timeline takes its newest base, the history files that the base lists, and the log objects with all later
+entries. None of them may be *cold*, that is, in a storage class such as Glacier. The check needs only listings and a
+few headers (*summaries*). The functions are generators that yield their requests to the store (replica/jobs.py).
 
 A name says only where a log object begins, so names cannot show a hole. But each log object also has a serial number.
 If the serials of two objects are as far apart as their positions in the listing, no object between them is missing.

@@ -1,8 +1,7 @@
 """Send requests to the store concurrently, to hide the latency of a remote store.
 
-The store is the folder or S3 bucket of a backup archive. Code that reads an archive is written as generators (`Work`)
-that yield each request as a callable *step*. `run_requests` drives such a generator. `parallel_map` is for bulk
-downloads and deletions.
+Code that reads an archive is written as generators (`Work`) that yield each request as a step. `run_requests` drives
+such a generator. `parallel_map` is for bulk downloads and deletions.
 """
 
 from collections import deque

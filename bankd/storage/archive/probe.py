@@ -1,6 +1,6 @@
 """Test the store of a backup archive, so that a wrong store fails before the bank takes payments.
 
-The test makes each kind of request that the *shipper*, which uploads the backup, will need.
+The test makes each kind of request that the shipper will need.
 """
 
 from typing import Final

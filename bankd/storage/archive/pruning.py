@@ -1,12 +1,9 @@
 """Decide which objects of an archive may be deleted, and in which order.
 
-A backup archive has *timelines*, each a gapless history of the bank. A timeline consists of *bases* (snapshots), the
-log objects after them, and two small objects that say where it began (ORIGIN) and how far it reaches (CURRENT). A
-*shipper* uploads these. This module only plans, and bankd/backup/changes.py deletes.
+This module only plans, and bankd/backup/changes.py deletes.
 
-A timeline is *superseded* if a newer one follows it, or if an operator has *replaced* it by choosing another. In a
-*fork*, several diverging timelines each claim to be the bank. `Work[T]` is a generator that yields I/O steps, and
-returns a T.
+A timeline is *superseded* if a newer one follows it, or if an operator has replaced it by choosing another. `Work[T]`
+is a generator that yields I/O steps, and returns a T.
 
 Bases are deleted first, the oldest first, and then the log before the oldest remaining base. So wherever a prune is
 interrupted, each remaining base still has its whole log. A shipper relies on this order, too: as long as its base

@@ -1,11 +1,11 @@
 """Rebuild a bank from a base and the log after it, in a folder for temporary files.
 
-The input is one *timeline* (a gapless history) of a backup archive: a *base*, which is a snapshot, and *log objects*,
-which hold the entries after it. extract.py uses this module to restore, and replay_check.py to verify an archive.
+The input is one timeline of an archive. extract.py uses this module to restore, and replay_check.py to verify an
+archive.
 
-Entries go through the `Applier` of a node, so they have exactly the effect that they had there. The *digest*, the
-ledger's running hash, is compared with the archive's at both ends of each log object. Old rows move to history files on
-the way, so memory does not grow with the log.
+Entries go through the `Applier` of a node, so they have exactly the effect that they had there. The state digest is
+compared with the archive's at both ends of each log object. Old rows move to history files on the way, so memory does
+not grow with the log.
 """
 
 from bisect import bisect_right

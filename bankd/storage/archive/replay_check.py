@@ -1,8 +1,7 @@
 """Verify that every point in a backup archive can be restored, by replaying all of it.
 
-This implements `bankctl backup check --replay`. Each *timeline* (a gapless history of the bank) has several *bases*
-(snapshots). Replaying the log from one base must give the digest, or running hash, of the next base. Damage is added to
-the findings, and the check continues with the next base.
+This implements `bankctl backup check --replay`. Replaying a timeline's log from one base must give the digest of the
+next base. Damage is added to the findings, and the check continues with the next base.
 """
 
 from collections.abc import Sequence

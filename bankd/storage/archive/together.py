@@ -1,7 +1,7 @@
 """Let several pieces of `Work` send their requests at the same time, so that they share one round trip to the store.
 
-A `Work` (replica/jobs.py) is a generator that yields each blocking request as a callable *step*. Its *driver* runs the
-step, and then resumes the generator. The driver in fetching.py runs the calls of a `Together` in parallel threads.
+A `Work` (replica/jobs.py) yields each blocking request as a step. The driver in fetching.py runs the calls of a
+`Together` in parallel threads.
 """
 
 from collections.abc import Callable

@@ -1,7 +1,7 @@
 """Build the account table of a history file: the rows in which each account took part, and its balance after each.
 
-A history file holds old transfers, one in each *row*. Its account table has an *entry* for the source and one for the
-target of each row. Entries are sorted by account and then by row, and are stored in *pages*.
+The table has an entry for the source and one for the target of each row. Entries are sorted by account and then by row,
+and are stored in pages.
 
 numpy builds the table in a thread, and lets the event loop run meanwhile. format.py defines the layout, and reads it
 without numpy.

@@ -1,8 +1,7 @@
 """Encode and decode the columns of a history file: numbers, texts, ids, and sets of rows.
 
-A history file stores old transfers in blocks, and a block stores each field as a column. Numbers use frame-of-reference
-encoding: [1000, 1003, 1001] is stored as the least value, 1000, and the one-byte differences [0, 3, 1], which the code
-calls `steps`. A *place* is a position in a column, counted from 0.
+A block stores each field as a column. Numbers use frame-of-reference encoding: [1000, 1003, 1001] is stored as the
+least value, 1000, and the one-byte differences [0, 3, 1], which the code calls `steps`.
 
 This module does no I/O. It uses no serialization library either, because these bytes must never change.
 

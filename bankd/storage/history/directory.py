@@ -1,8 +1,7 @@
 """Encode and decode the head, the directory and the footer of a history file, which say where its parts are.
 
-A history file holds old transfers, one in each *row*. Its *parts* are the *blocks* of up to ROWS_MAX rows, and the
-*pages* of a table that finds the rows of an account. The *directory* is the file's table of contents, with the size,
-checksum and search keys of each part. format.py describes the whole file. This module does no I/O.
+The *parts* of a file are its blocks and its pages. The directory has the size, checksum and search keys of each part.
+format.py describes the whole file. This module does no I/O.
 """
 
 from array import array

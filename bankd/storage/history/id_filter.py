@@ -1,7 +1,6 @@
 """Bloom filters that tell which hashes a segment of the id index may have.
 
-The id index finds old transactions by the hash of their id, and consists of files called *segments*. With a filter for
-each segment in memory, most new ids are recognized as new without a disk read.
+With a filter for each segment in memory, most new ids are recognized as new without a disk read.
 
 A filter never misses a hash that was added, but has a few false positives. It is an array of blocks of eight 64-bit
 words. A hash chooses one block by its upper half, and sets one bit in each word there. So a look-up reads one line of

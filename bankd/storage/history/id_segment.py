@@ -1,15 +1,14 @@
 """Write and read the segments of the id index, and of the index by reference (reference_index.py).
 
-The id index finds the row of an old transfer by its id. A *segment* is one immutable file of that index, and covers
-some consecutive history files. It has a Bloom filter (id_filter.py), and a table sorted by hash (id_table.py). The
-table has a record for each id, and a *link* for each row that refers to an earlier id, such as a reversal.
+A segment has a Bloom filter (id_filter.py), and a table sorted by hash (id_table.py). The table has a record for each
+id, and one for each link.
 
 An id is hashed to 16 bytes, its *long hash*. A link stores all of it, and the record of an id only the first 8 bytes,
 the *short hash*.
 
-Only the filter and the directory (the file's table of contents) are in memory. Hashes are spread evenly, so the table
-is cut into buckets by their highest bits, and a look-up reads one bucket of 3 to 6 KB. A segment is written part by
-part, and each part has its piece of the filter. So a merge takes the memory of one part, however large the segment is.
+Only the filter and the directory are in memory. Hashes are spread evenly, so the table is cut into buckets by their
+highest bits, and a look-up reads one bucket of 3 to 6 KB. A segment is written part by part, and each part has its
+piece of the filter. So a merge takes the memory of one part, however large the segment is.
 
     part       up to 128 buckets · their piece of the filter
     ...

@@ -1,12 +1,11 @@
 """Build a table of the ids in history files, sorted by hash, in memory.
 
-History files hold old transfers, one in each *row*. The files (*segments*) of the index that finds a row by its id are
-written from such tables (id_segment.py).
+The segments of the id index are written from such tables (id_segment.py).
 
 The record of an id holds a 64-bit hash and the id's row. So the table never misses an id,
 and returns a wrong row once in 2**64 / rows lookups. A row without an id has no such record.
 
-A row that took effect and refers to an earlier one has a *link*: a record under the id of that earlier row.
+A row that took effect and refers to an earlier one has a link, which is stored under the id of that earlier row.
 - The link of a reversal has its amount. So the ledger learns how much of a transfer was returned without reading its
   reversals, of which there may be a hundred. A collision here would move money, and would do so differently on nodes
   that have other rows in memory. So the hashes of links have 128 bits.

@@ -5,8 +5,8 @@ read one row. This module reads the values straight from the bytes. It handles o
 blocks. For anything else the caller falls back to `decode_block`, which also reports what is wrong.
 
 columns.py describes the encoding. In short, a column of numbers has a head with their count, a width in bytes and their
-least value, followed by each value's difference (*step*) from the least. Each column reader here takes the byte offset
-`at` of a column, and returns its result together with the offset of the next column.
+least value, followed by each value's difference from the least (its `step`). Each column reader here takes the byte
+offset `at` of a column, and returns its result together with the offset of the next column.
 """
 
 import struct

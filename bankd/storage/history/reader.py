@@ -1,8 +1,6 @@
 """Read one history file: single rows, the transfers of an account, or all of it.
 
-A history file (format.py) holds old transfers, or old requests to open an account. Each is a *row*, numbered from the
-bank's first one. The file's *parts* are the *blocks* of up to ROWS_MAX rows, and the *pages* of a table that lists the
-rows of each account. The *directory* has the offset of each part (`begins`), and two search keys:
+format.py describes the file. Its directory has the offset of each block and page (`begins`), and two search keys:
 
     part     `keys`                      `second_keys`
     block    its first log index         its first time

@@ -1,9 +1,8 @@
 """Find the blocks of history files that have a reference or a label. Each node builds its own index from these files.
 
-History files hold old transfers in *blocks* of 512 rows. A reference is a caller's text on a transfer, such as an order
-number, and labels are its key-value pairs.
+A reference is a caller's text on a transfer, such as an order number, and labels are its key-value pairs.
 
-The index consists of files called *segments*, like those of the id index (id_segment.py). A record holds the hash of a
+The segments of this index have the format of those of the id index (id_segment.py). A record holds the hash of a
 reference and the first row of a block that has it. So a reference has one record for each block, however many rows of
 the block have it. A record is only a hint: the search reads the block, and compares the references themselves. Each
 pair of a row's labels has such records, too.

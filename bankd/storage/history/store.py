@@ -1,8 +1,5 @@
 """Manage the history files of one node, in `hist/`.
 
-History files hold the oldest transfers, which have been moved out of memory. A snapshot *lists* the files that belong
-to its state, instead of containing their rows.
-
 A file is complete and durable once it has its name, and never changes. File names contain a hash of the content, so a
 node that writes a file again, or receives it from a leader, gets the same name. The new copy replaces the old one.
 

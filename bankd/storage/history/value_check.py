@@ -1,11 +1,8 @@
 """Check that every value in a block or a page of a history file can be read. This module does no I/O.
 
-A *block* holds up to 512 transfers or requests, column by column. A *page* is a part of the table that lists the rows
-of each account. format.py defines both.
-
-Decoding checks only that the columns fit together, because most reads need a few rows of a block. That is enough for
-the files that a node has written. A backup may come from anywhere, and right checksums do not make its values valid. So
-the checks and the restore of a backup also use these functions, which raise ValueError.
+Decoding (format.py) checks only that the columns fit together, because most reads need a few rows of a block. That is
+enough for the files that a node has written. A backup may come from anywhere, and right checksums do not make its
+values valid. So the checks and the restore of a backup also use these functions, which raise ValueError.
 """
 
 from collections.abc import Sequence

@@ -1,7 +1,7 @@
 """Write one history file, block by block.
 
-A history file holds old transfers, or old requests to open an account (format.py). replica/history.py calls `encode` or
-`encode_requests` for each block of rows, then `add_page` for each page of the table by account, and finally `seal`.
+format.py describes the file. replica/history.py calls `encode` or `encode_requests` for each block of rows, then
+`add_page` for each page of the table by account, and finally `seal`.
 
 Each call is one bounded piece of work. Encoding takes a fraction of a millisecond;
 `flush` and `seal` block on the disk.

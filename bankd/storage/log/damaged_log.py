@@ -2,8 +2,7 @@
 
 A node that has lost data still starts, and keeps its identity, its term and its vote. The marker file REFILL says that
 it must not count towards a quorum, and why, until a leader has sent it everything that it may ever have acknowledged.
-To *set a file aside* is to rename it, so that it is ignored but kept as evidence. The state is *void* if the snapshots
-cannot be trusted either.
+The state is *void* if the snapshots cannot be trusted either.
 
     REFILL   a framed protobuf `Refill` (files/framed_file.py, proto/storage.proto)
 

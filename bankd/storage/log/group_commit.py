@@ -1,8 +1,7 @@
 """Group commit: a writer thread turns all waiting writes into one write and one fdatasync.
 
 While one sync runs, the next writes queue up. So groups grow with the load, and an idle log costs one sync per write. A
-second thread, the *filler*, preallocates the next segment file with zeros, so that a *roll* (the switch to that
-segment) does not have to wait.
+second thread, the *filler*, preallocates the next segment file with zeros, so that a roll does not have to wait.
 
 For a small write, the hand-over to the writer and back costs more processor time than everything else. So a caller may
 ask to commit in its own thread (`commit_now`), and says how long it can wait. This is granted only if no other write is

@@ -1,14 +1,14 @@
 """Encode and decode the records and batches of the log. This module does no I/O.
 
-A **record** holds one entry, one hard state (term and vote), the *seal* that ends a segment file, or a new *base*. A
-base means that the log continues after a snapshot, and that all earlier entries are void.
+A **record** holds one entry, one hard state (term and vote), a seal, or a new base. A base record means that the log
+continues after a snapshot, and that all earlier entries are void.
 
-A **batch** is the result of one write: a header, records, and zeros up to the end of its last 512-byte sector. A batch
-begins on a sector boundary and shares no sector with another batch, so a durable sector is never written again. The
-first and last byte of each sector, its **edges**, are 0xFF; they show whether the batch was written completely
-(scan.py). Header and records are first laid out contiguously from byte 1 on. The bytes that fall on an edge are then
-moved behind the last record: first those from back edges (offsets 511, 1023, ...), then those from front edges (512,
-1024, ...). If the moved bytes reach an edge themselves, they skip it. All numbers are little-endian.
+A **batch** consists of a header, records, and zeros up to the end of its last 512-byte sector. A batch begins on a
+sector boundary and shares no sector with another batch, so a durable sector is never written again. The edges of each
+sector are 0xFF; they show whether the batch was written completely (scan.py). Header and records are first laid out
+contiguously from byte 1 on. The bytes that fall on an edge are then moved behind the last record: first those from back
+edges (offsets 511, 1023, ...), then those from front edges (512, 1024, ...). If the moved bytes reach an edge
+themselves, they skip it. All numbers are little-endian.
 
     sector of a batch   0xFF · 510 bytes · 0xFF
     batch header        u32 data bytes · u32 sector in the file · u64 segment nonce · u64 batch number

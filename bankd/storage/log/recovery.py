@@ -1,8 +1,6 @@
 """Read and verify the write-ahead log at startup, to recover the hard state and the entries.
 
-The log is a series of *segment* files. Each holds *batches*, one for each write, and a finished segment ends with a
-*seal* record. A *roll* is the switch to the next segment. Segments and batches are replayed in order. A later entry
-replaces an earlier one at its index.
+Segments and batches are replayed in order. A later entry replaces an earlier one at its index.
 
 Reading changes nothing on the disk; `wal.py` repairs what this module says may be repaired. The result is the whole log
 up to a torn last write. Any other damage raises an error that names the file and the byte: the log is never cut

@@ -1,7 +1,6 @@
 """Read the bytes of one segment batch by batch, and distinguish torn writes from corruption. This module does no I/O.
 
-A *segment* is one file of the write-ahead log, and a *batch* is the result of one write to it (records.py). A finished
-segment ends with a *seal* record. Each segment has a random *nonce*, which all its batch headers repeat.
+Each segment has a random *nonce*, which all its batch headers repeat.
 
 The scan continues after corruption where it can: the header of a later intact batch says where the log continues. A
 starting node stops at the first corruption; only tools that inspect a log continue. Nothing is skipped silently:

@@ -10,16 +10,16 @@ cache although it is not on the disk. To discard such a write, every start repla
            · u8 starts remembered · their nonces, u64 each, the present one first · zeros
            · u32 CRC32C of all that · u8 edge
 
-The magic is "BANKVOT" and a newline, and the version is 1. The *edges*, the first and last byte of a slot, reveal a
-torn write. They are 0xAA and 0x55 in turn. A vote of 0 bytes is no vote.
+The magic is "BANKVOT" and a newline, and the version is 1. The edges of a slot reveal a torn write. They are 0xAA and
+0x55 in turn. A vote of 0 bytes is no vote.
 
 `sequence` counts the writes to the file from 0; even ones go to the first slot, odd ones to the second.
 
 `boots` and the nonces let peers notice that a data directory was replaced by an older copy. `boots` counts the starts
 of the node, and each start draws a nonce. Suppose that a peer has seen start 5, and that a copy from start 4 is then
 put back. The copy's next start is also number 5, but has another nonce. If a peer has seen more starts than the node
-remembers, the node continues from the peer's count. A *refilling* node, which has lost data and waits for a leader to
-resend it, remembers only its present start: the earlier ones need no comparison any more.
+remembers, the node continues from the peer's count. A refilling node remembers only its present start: the earlier ones
+need no comparison any more.
 
 Rules:
 - Term and vote are written to the log first, then to this file, and only then does the node answer. If the file is

@@ -1,7 +1,6 @@
 """The write-ahead log: append batches, make them durable, and roll over from one segment to the next.
 
-A *segment* is one file of the log, and a *batch* is the result of one write. A finished segment ends with a *seal*
-record. The *spare* is a preallocated file of zeros that becomes the next segment.
+The *spare* is a preallocated file of zeros that becomes the next segment.
 
 `write` and `sync` must alternate, because recovery takes a batch as proof that the previous one was durable. After a
 failure, the log must not be used again. The formats are in records.py and segment.py,

@@ -1,7 +1,6 @@
 """Download a backup, which consists of a snapshot and the history files that it lists.
 
-History files hold the oldest transfers, and never change. A node serves the snapshot's own file and then its history
-files as one *stream* of bytes, in *parts* of one response each.
+A node serves the snapshot and these files as one stream of bytes, in parts of one response each.
 
 `fetch_stream` writes both into a single file. `BackupFolder` stores them as separate files, which makes later backups
 incremental: each adds only its snapshot and the new history files.

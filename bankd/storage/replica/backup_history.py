@@ -1,8 +1,8 @@
 """Find, open and verify the history files that belong to a snapshot file, such as a backup.
 
-History files hold the oldest rows of the ledger, which are called *spilled* because they have left memory. The files
-are either appended to the snapshot in the same file, or stored next to it, or in the data directory's `hist/`. Nothing
-is written, so a backup may be on a read-only medium. `bankctl` uses this module too, so it does not import numpy.
+The files are either appended to the snapshot in the same file, or stored next to it, or in the data directory's
+`hist/`. Nothing is written, so a backup may be on a read-only medium. `bankctl` uses this module too, so it does not
+import numpy.
 """
 
 from collections import Counter

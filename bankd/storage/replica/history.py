@@ -1,8 +1,7 @@
 """Move the oldest transfers and requests from memory into history files before a snapshot is taken.
 
-A *row* is one recorded transfer, or one request to open an account. Each of these two *kinds* has its own files. Rows
-in history files are called *spilled*. Most functions here are background jobs (jobs.py): `io_step` runs a blocking
-call, and `yield None` lets other tasks run.
+Transfers and requests to open an account are the two *kinds* of rows here, and each kind has its own files. Most
+functions here are background jobs (jobs.py): `io_step` runs a blocking call, and `yield None` lets other tasks run.
 
 `restore_newest` is the counterpart at startup: it restores a snapshot together with the index of its history files.
 

@@ -5,14 +5,8 @@ The ledger does no I/O. It describes the rows that it needs (core/ledger/spilled
 Each step (jobs.py) reads only a few blocks and takes a few milliseconds, so the event loop never waits long for the
 GIL.
 
-Terms:
-
-- A *row* is one recorded transfer, numbered from the bank's first one. Rows in history files are called *spilled*.
-- A file stores its rows in *blocks* of ROWS_MAX. A *run* is a series of rows with the same log index and time.
-- A *page* is one response to a list query. It is collected in *parts*, each from memory or from the files.
-- A *scan* is a query whose filters may reject nearly all rows (core/ledger/reads/plan.py).
-- The *change feed* lists rows and account openings in log order (core/ledger/reads/changes.py).
-- To *sift* is to prefilter thousands of rows at once with numpy (core/ledger/reads/sieve.py).
+The queries and their terms are those of core/ledger/reads. So a page here is one response to a list query, and not a
+page of a file's account table.
 """
 
 from bisect import bisect_left, bisect_right

@@ -1,7 +1,7 @@
 """Verify a ledger's holds by replaying them from its history. row_check.py passes in the rows.
 
-A hold reserves money until it is captured, released or expired. Its captured, released, expired and remaining amounts
-must add up to what it reserved (guarantee M9), and the open holds make up what each account has reserved (M8).
+A hold's captured, released, expired and remaining amounts must add up to what it reserved (guarantee M9), and the open
+holds make up what each account has reserved (M8).
 
 The holds that are still open at the end must equal the ledger's own. During the replay, each open hold takes about 200
 bytes of memory.

@@ -1,8 +1,7 @@
 """Maintain a node's id index (storage/history/id_index.py): add files, merge segments, and rebuild damaged ones.
 
-The index finds an old transfer in the history files by its id. Like an LSM tree, it consists of immutable files, called
-*segments*. Each covers some consecutive history files, and has a Bloom filter in memory. The methods are background
-jobs (jobs.py): `io_step` runs a blocking call, and `yield None` lets other tasks run.
+Each segment has a Bloom filter in memory. The methods are background jobs (jobs.py): `io_step` runs a blocking call,
+and `yield None` lets other tasks run.
 
 Two kinds of work run concurrently, so that a merge that takes a minute delays no snapshot. `add` appends segments when
 a snapshot is taken, received or restored at startup; its calls are serialized. `compact` replaces existing segments.

@@ -1,8 +1,7 @@
 """Take snapshots of this node, send them to followers, and receive those of the leader.
 
-The work runs as background jobs (jobs.py), which are generators. Their *driver*, a real node or the simulator, runs
-each `io_step`, and lets other tasks run after each *slice* of CPU work. To *seal* a snapshot is to make it durable
-under its final name. Rows are *spilled* once they have moved from memory to history files.
+The work runs as background jobs (jobs.py), which are generators. Their driver, a real node or the simulator, runs each
+`io_step`, and lets other tasks run after each slice of CPU work.
 
 Each kind of work has its own queue, so that none waits for another. `taking` has one long job for each snapshot.
 `sending` and `receiving` have one short job for each chunk; the job of the last received chunk restores the whole

@@ -1,7 +1,7 @@
 """Maintain a node's index of references and labels (storage/history/reference_index.py) in the background.
 
-The index lets a search by reference or label skip most of the history files, which hold the old transfers. It consists
-of immutable files, called *segments*. The methods are generators that yield their blocking steps (jobs.py).
+The index lets a search by reference or label skip most of the history files. The methods are generators that yield
+their blocking steps (jobs.py).
 
 No start, snapshot or log entry waits for this work. `update` compares the index with the history files, and builds what
 is missing. This covers new files, data from a version that had no such index, and segments that were deleted or

@@ -1,8 +1,7 @@
 """Verify a ledger's invariants by replaying all rows of its history in order.
 
-This runs when a snapshot or a backup is verified. A *row* is one record of the history. A transaction of several legs
-has a header row, followed by a row for each leg, with the ids `<id>#1`, `<id>#2` and so on. The codes in this list are
-those of docs/reference/guarantees.md:
+This runs when a snapshot or a backup is verified. A transaction of several legs has a header row, followed by a row for
+each leg, with the ids `<id>#1`, `<id>#2` and so on. The codes in this list are those of docs/reference/guarantees.md:
 
 - The opening balances and the transfers give the balances (M4).
 - Each transaction is whole (M5). Its rows may lie in two history files, or in a file and the snapshot.

@@ -1,7 +1,7 @@
 """Write an index segment (storage/history/id_segment.py) incrementally, as a background job that can pause.
 
-A *segment* is one file of an index over the history files. It is encoded in *parts*, each for one range of hashes, so a
-large merge can be spread over time. Call `begin`, then `write` any number of times, and then `finish` or `abandon`.
+A segment is encoded in parts, each for one range of hashes, so a large merge can be spread over time. Call `begin`,
+then `write` any number of times, and then `finish` or `abandon`.
 """
 
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,6 @@
 """Compute past balances of all accounts by applying or undoing the rows of a history file.
 
-A history file holds old transfers, one in each *row*, in *blocks* of ROWS_MAX rows. Balances are arrays that are
-indexed by account number.
+Balances are arrays that are indexed by account number.
 
 The rows are summed with numpy, several blocks at a time, without creating a Python object for each.
 """

@@ -4,7 +4,7 @@ These are the rows that were recorded in the period. A report by value date also
 file's directory says which blocks may have matching dates. So a report for one month reads little more than that month,
 however long the history is. The rows are returned as numpy columns.
 
-A *row* is one old transfer. Files store rows in *blocks* of ROWS_MAX, and the code names a block by its first row.
+The code names a block by its first row.
 """
 
 from __future__ import annotations

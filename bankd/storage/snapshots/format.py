@@ -28,13 +28,11 @@ knows. Format 3 added the memos of transfers, format 4 nothing, format 5 their r
 history files, format 7 those of requests, format 8 transactions, currencies and the settings of accounts, format 9
 holds and velocity limits, format 10 closed periods, and format 11 chains of legs and `spend_until`.
 
-The oldest transfers and requests are in history files (history/format.py), which the snapshot lists. Nodes and backups
-treat a snapshot and its history files as one *stream*: the snapshot's file, then each history file in order. The
-stream's size is the sum of all files. Its content id is that of the snapshot's file, which contains the hashes of
-the others.
+Nodes and backups treat a snapshot and the history files that it lists (history/format.py) as one stream. The stream's
+size is the sum of all files. Its content id is that of the snapshot's file, which contains the hashes of the others.
 
-A snapshot is *sealed* once it has its footer. In all formats, the header begins with the magic, the format and its own
-size, and ends with its CRC. So a program can tell a newer format from damage.
+In all formats, the header begins with the magic, the format and its own size, and ends with its CRC. So a program can
+tell a newer format from damage.
 
 A snapshot's file is called `<index>-<term>.snap`, both in decimal with 20 digits. Since format 6 it is called
 `<index>-<term>.state`, because it is not a complete backup without its history files.

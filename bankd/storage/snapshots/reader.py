@@ -9,9 +9,8 @@ The text that is passed to `damaged`, directly or through a ValueError, says wha
 
 A reader can still read its file after the store has deleted it.
 
-Since format 6 a snapshot lists *history files*, which hold its oldest transfers. The snapshot's own bytes followed by
-those files are called its *stream*. A backup file holds the whole stream. In a data directory or a folder of backups,
-the snapshot and each history file are separate files. `open_history` handles both cases.
+Since format 6 a snapshot lists history files. A backup file holds the snapshot's whole stream. In a data directory or a
+folder of backups, the snapshot and each history file are separate files. `open_history` handles both cases.
 """
 
 from bisect import bisect_right

@@ -1,8 +1,5 @@
 """Manage the snapshots of one node: list them, track which are damaged, and delete old ones.
 
-To *seal* a snapshot is to finish it and make it durable under its final name. A snapshot lists *history files*, which
-hold its oldest transfers, and which successive snapshots share.
-
 Two snapshots are kept: if the newest is damaged, the older one and the log after it lead to the same state. A damaged
 snapshot is never used, and is reported with its name and the reason. It is left unchanged until a newer snapshot has
 been sealed, as evidence and because it may hold the only copy of some data.

@@ -8,8 +8,7 @@ a repeated piece is harmless, and a piece after a gap is ignored. The transfer a
 a change of leader, because equal content ids mean equal bytes. This works within one process only: a restarted node
 begins at 0 (files/pending_file.py).
 
-A snapshot may list *history files*, which hold its oldest transfers. It is then received as one *stream* of bytes: the
-snapshot's own file, followed by each history file. The receiver skips the files that it already has.
+A snapshot that lists history files is received as one stream. The receiver skips the files that it already has.
 
 No memory is allocated for a size that a peer merely claims, and nothing that a peer sent is used before `chunks` has
 ended. `SnapshotStore.receive` first checks that the disk has room for the whole stream.
