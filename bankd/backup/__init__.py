@@ -5,7 +5,8 @@
     archive.restore("drill")
 
 `bankctl backup` and `bankd restore` are thin wrappers around this package. bankd/storage/archive defines the format of
-an archive, and bankd/shipper uploads to it.
+an archive, and bankd/shipper uploads to it. Their `__init__.py` files, and the glossary in docs/concepts.md, define the
+terms.
 """
 
 from bankd.backup.archive import Archive

@@ -1,10 +1,4 @@
-"""`Archive`, the Python API of a continuous backup. Each method validates its arguments and opens the store.
-
-An archive has one or more *timelines*. Each is a gapless history of the bank: snapshots, called *bases*, and the log
-after them. A *shipper* uploads these objects. An archive has a *fork* if two copies of the bank have diverged. A
-*moment* is a point in the history to restore to, named by a time or a log index. The *store* is the folder or S3 bucket
-that holds the archive.
-"""
+"""`Archive`, the Python API of a continuous backup. Each method validates its arguments and opens the store."""
 
 import logging
 import os

@@ -1,8 +1,6 @@
 """Describe the timelines of an archive, and give the verdict of a check.
 
-These are the results of `Archive.list` and `Archive.check`. A *timeline* is one gapless history of the bank, and can be
-restored only if it has a *base*, which is a snapshot. In a *fork*, two copies of the bank have written diverging
-timelines. The *shipper* is the process that uploads them.
+These are the results of `Archive.list` and `Archive.check`. A timeline can be restored only if it has a base.
 """
 
 from collections.abc import Sequence

@@ -1,9 +1,4 @@
-"""What the methods of an `Archive` return. Times are nanoseconds since 1970 UTC, and can be passed as `until`.
-
-A *timeline* is one gapless history of the bank in the archive. It consists of *bases*, which are snapshots, and *log
-objects*, which hold the log entries after them. The *shipper* is the process that uploads both. A *moment* is a point
-in the history that can be restored, and a *digest* is the ledger's running hash at such a point.
-"""
+"""What the methods of an `Archive` return. Times are nanoseconds since 1970 UTC, and can be passed as `until`."""
 
 import attrs
 

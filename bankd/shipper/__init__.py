@@ -16,5 +16,14 @@
 Only `folder_notes`, `nodes`, `threads` and `metrics` do I/O of their own. The other modules are given the bank, the
 store and the clocks.
 
-storage/archive/objects.py defines timelines, bases, digests and stamps. docs/internals/backup.md explains the design.
+storage/archive/__init__.py defines the terms of an archive, and docs/internals/backup.md explains the design. The
+shipper adds these:
+
+- To *ship* is to upload to the archive.
+- A *folder* is the data directory of an embedded bank. The shipper keeps its *notes* there: small files that say where
+  it stopped, how it is doing, and whether the bank was restored.
+- A shipper is *prepared* once it has checked that the archive is new, or belongs to this bank.
+- A *rewind* is a restore to a named earlier moment, which discards later writes on purpose.
+- A *ticket* is the sequence number of a caller that waits for its writes to be archived. It is *confirmed* when the
+  caller is told that they are.
 """

@@ -1,8 +1,6 @@
 """Decide when a timeline gets a base, and store it with its history files.
 
-A *timeline* is one gapless history of the bank in the backup archive, and begins with an object called ORIGIN. A *base*
-is a snapshot from which a restore replays the timeline's log. *History files* hold the older rows that the snapshot
-refers to. Methods that return `Work` are generators, which yield their blocking I/O to the calling thread.
+Methods that return `Work` are generators, which yield their blocking I/O to the calling thread.
 
 A `Shipment` tracks the upload to one timeline. Its `base` is the log index of the newest base, or 0. `at_base` is the
 bank's state there, or None until `_measure` has run. `buffer.stored` is the state at the end of the archived log.

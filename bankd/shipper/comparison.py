@@ -3,12 +3,11 @@
 For example, an operator restores a bank on a new machine, where it takes payments. Later someone starts the old machine
 again. The archive now has writes that the old bank lacks, so that bank must not open.
 
-A *timeline* is one gapless history in the backup archive, and a *base* is a snapshot in it. Restores and copies of a
-bank can leave several timelines. A *folder* is the data directory of an embedded bank, whose shipper keeps notes there.
+Restores and copies of a bank can leave several timelines in the archive.
 
-The main question is whether the bank has all writes of a *head*: a timeline that no other timeline supersedes. Log
-indexes cannot answer it, because every restart adds an entry. Instead, a history is identified by the digest after its
-last client write (`Point.last_write`). There are three sources of evidence, the strongest first:
+The main question is whether the bank has all writes of a head. Log indexes cannot answer it, because every restart adds
+an entry. Instead, a history is identified by the digest after its last client write (`Point.last_write`). There are
+three sources of evidence, the strongest first:
 
 1. The bank's log. A digest is a hash of all writes before it. So a bank that had the digest at a timeline's end has all
    writes of that timeline.
@@ -21,13 +20,12 @@ tests/shipper/test_tables.py has a scenario for each `Row`, and for each case in
 
 Further terms:
 
-- To *ship* is to upload to the archive. The bank's *own* timeline is the one to which it may ship its next entries.
+- The bank's *own* timeline is the one to which it may ship its next entries.
 - A restore takes its data from this archive, from another archive, or from a backup *file*. Only a restore from this
   archive leaves a `restore_note`, which says where the timelines ended then.
-- A *rewind* is a restore to a named earlier moment, which discards later writes on purpose.
-- A *generation* is the range of log indexes between two restores. Each restore raises it, and it is 0 before the first.
-- A *fork* is an archive with several heads. The operator resolves it with `keep`, the command `bankctl backup keep`,
-  which marks the other timelines as *replaced*.
+- Each restore raises the generation of the log indexes (core/ledger/reads/changes.py), which is 0 before the first.
+- The operator resolves a fork with `keep`, the command `bankctl backup keep`, which marks the other timelines as
+  replaced.
 """
 
 from collections.abc import Iterable

@@ -1,8 +1,6 @@
 """Decide what a shipper reads from the bank and puts into the archive, and when.
 
-The *shipper* makes a continuous backup. The archive holds *timelines*: gapless histories of the bank, each with *log
-objects* (runs of log entries) and *bases* (snapshots). A timeline's object CURRENT says how far it reaches. A
-`Shipment` is the state of the work on one timeline, and a `Point` is the bank's state after one log entry.
+A `Shipment` is the state of the work on one timeline.
 
 There are three jobs, so that none waits for another:
 
@@ -17,9 +15,9 @@ Concurrent shippers need no lease. A log object is named by its first index, and
 fails if the name exists. So only one shipper creates it. The other checks by the digest that the object has the same
 entries as its buffer, and continues after it. The retry of a put whose response was lost is handled in the same way.
 
-A caller that waits for its writes to be archived gets a *ticket*, which is a sequence number. The next `read` maps all
-new tickets to the bank's applied index. Once the archived log has reached that index, `ship` checks again that no other
-bank has taken over, and confirms the tickets. That takes three round trips to the store: check, put, check.
+A caller that waits for its writes to be archived gets a ticket. The next `read` maps all new tickets to the bank's
+applied index. Once the archived log has reached that index, `ship` checks again that no other bank has taken over, and
+confirms the tickets. That takes three round trips to the store: check, put, check.
 
 Invariant: CURRENT is written only after a base, and never points beyond the stored log.
 """

@@ -1,10 +1,9 @@
 """Find out whether the archive still has the writes of a folder whose own timeline is pruned.
 
-Say the *folder* (data directory) of an embedded bank was backed up to timeline 1. A restored copy went on in timeline
-2, and timeline 1 was pruned. A new restore may replace the outdated folder, but only if that loses no write.
+Say the folder of an embedded bank was backed up to timeline 1. A restored copy went on in timeline 2, and timeline 1
+was pruned. A new restore may replace the outdated folder, but only if that loses no write.
 
-A *timeline* is one gapless history in the backup archive, and a *head* is a timeline that no other supersedes. Each
-timeline has an ORIGIN object, which records its first state, and where the earlier timelines ended then.
+Each timeline's ORIGIN records its first state, and where the earlier timelines ended then.
 
 A prune never deletes an ORIGIN, so the ancestry of the timelines can still be traced. A timeline is an *heir* of the
 folder if it began with the folder's last write, or with all writes of an earlier heir. The folder's writes are safe if

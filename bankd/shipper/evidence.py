@@ -1,17 +1,14 @@
 """Gather the facts from which comparison.py decides whether a bank may continue its backup archive.
 
 For example, if a bank's folder was replaced by last week's copy, the archive has writes that the bank lacks. To detect
-that, `compare` reads where each *timeline* (a gapless history in the archive) ends, and asks the bank whether it has
-had that state. It also reads the local *notes* of the *shipper*, the process that uploads to the archive. They include
-`left_at`, the timeline and the state at which the shipper last stopped.
+that, `compare` reads where each timeline ends, and asks the bank whether it has had that state. It also reads the
+shipper's notes. They include `left_at`, the timeline and the state at which the shipper last stopped.
 
-A `Point` is the state after one log entry. Its `digest` is the ledger's running hash, and `last_write` is the digest
-after the last client write. Nodes forget old digests, but can recompute a write's *stamp*, a hash of its index, time
-and id. A `LogPage` is the bank's response to `read_log(index)`. It has the digest at that index (`digest_before`), and
-the bank's current `digest` and `last_write`.
+A `LogPage` is the bank's response to `read_log(index)`. It has the digest at that index (`digest_before`), and the
+bank's current `digest` and `last_write`.
 
 Usually only a few timelines are read, however many there are: the two newest, the one that the bank last shipped to or
-was restored from, and those named in the archive's *marks*: FORKS (rival timelines) and CHOICE (an operator's pick).
+was restored from, and those that the archive's marks name.
 """
 
 from collections.abc import Iterator

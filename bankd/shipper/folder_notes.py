@@ -1,11 +1,10 @@
 """Persist a shipper's notes in the bank's folder, so that they survive a restart and other processes can read them.
 
-The *shipper* copies a bank's log into a backup archive. Its *notes* say where it stopped, how it is doing, and whether
-the bank was restored. notes.py documents the methods, and storage/files/shipper_files.py lists the files.
+notes.py documents the methods, and storage/files/shipper_files.py lists the files.
 
 The files about one archive share a name, and differ in their suffix. `.archive` holds an `ArchiveNote`. `.position` and
-`.progress` are only *hints*: they are overwritten in place and rarely synced, and a reader ignores one whose checksum
-is wrong. A note that cannot be written is dropped, because a full disk is no reason to stop the backup.
+`.progress` are only hints: they are overwritten in place and rarely synced, and a reader ignores one whose checksum is
+wrong. A note that cannot be written is dropped, because a full disk is no reason to stop the backup.
 """
 
 import os

@@ -1,13 +1,11 @@
 """Accept an archive for a bank, and continue the bank's timeline in it or begin a new one.
 
-A *timeline* is one gapless history in the backup archive. Say it ends at log index 900 when the shipper starts. The
-bank continues it only if its own digest at 900 is the archive's, and a node still has the entries from 901 on.
-Otherwise the bank needs a new timeline. So histories are never mixed.
+Say a timeline ends at log index 900 when the shipper starts. The bank continues it only if its own digest at 900 is the
+archive's, and a node still has the entries from 901 on. Otherwise the bank needs a new timeline. So histories are never
+mixed.
 
-The *shipper* uploads (*ships*) a bank's log to the archive. A *base* is a snapshot in a timeline, and a *head* is a
-timeline that no other supersedes. Timelines that compete, such as two heads, are *rivals*, and make a *fork*. A
-*folder* is the data directory of an embedded bank, where the shipper keeps its `notes`. A *repair* is an operator's
-request for a new timeline (`bankctl backup run --new-base`). These objects of the archive matter here:
+Timelines that compete, such as two heads, are *rivals*, and make a fork. A *repair* is an operator's request for a new
+timeline (`bankctl backup run --new-base`). These objects of the archive matter here:
 
 - BANK says whose archive it is.
 - Each timeline's ORIGIN says how it began.

@@ -1,8 +1,4 @@
-"""Serve a shipper's metrics to Prometheus. They contain no account, amount or key, so the port needs no token.
-
-The *shipper* copies the bank's log into a backup archive. A *timeline* is one gapless history there. It consists of
-*log objects*, which are runs of log entries, and *bases*, which are snapshots.
-"""
+"""Serve a shipper's metrics to Prometheus. They contain no account, amount or key, so the port needs no token."""
 
 import time
 from collections.abc import Iterator

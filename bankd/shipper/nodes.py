@@ -3,8 +3,8 @@
 All nodes have the same entries and the same history files. So if one node has compacted an entry or has a corrupt file,
 another node may still supply it.
 
-The shipper, which makes the continuous backup, reads the bank through this module. source.py documents the methods.
-*History files* hold the ledger's older rows. A node serves a snapshot as one stream: the state, and then those files.
+The shipper reads the bank through this module. source.py documents the methods. A node serves a snapshot as one stream:
+the state, and then its history files.
 """
 
 from collections.abc import Callable, Iterator, Sequence

@@ -1,9 +1,6 @@
 """The state that a shipper remembers about its archive. folder_notes.py persists it in the bank's folder.
 
-The *shipper* copies a bank's log into a backup archive. Its notes help to tell the real bank from an outdated copy. A
-*timeline* is one gapless history in the archive, a *base* is a snapshot in it, and a *head* is a timeline that no other
-supersedes. A `Point` is the bank's state after one log entry. Its `last_write`, the ledger's hash after the last client
-write, identifies a history.
+These notes help to tell the real bank from an outdated copy.
 """
 
 import attrs

@@ -1,15 +1,14 @@
 """Tell the operator why a copy of a bank may not accept writes, and decide when it may again.
 
-Suppose a bank was restored on a new host, and has accepted payments there. If someone opens the old *folder* (the data
-directory of an embedded bank), it lacks those payments, and could spend the same money again. So it is refused.
+Suppose a bank was restored on a new host, and has accepted payments there. If someone opens the old folder, it lacks
+those payments, and could spend the same money again. So it is refused.
 
 A *refusal* is a `Replacement` object, which says what other bank has replaced this one. The caller (joining.py) saves
-it as a file in the folder, and a saved refusal is called the *note*. The note blocks all writes until it is lifted.
+it as a marker file in the folder, which the code calls `note` (storage/files/replaced_note.py). That file blocks all
+writes until it is lifted.
 
-Each function takes the comparison of the bank with its backup archive, to which the bank *ships* (uploads) its log. A
-*timeline* is one gapless history in the archive, and a *head* is a timeline that no other supersedes. Several heads are
-a *fork*. An operator resolves it with `bankctl backup keep`, and `comparison.marks.choice` records the last such
-`keep`. The comparison ends in a verdict (verdict.py):
+Each function takes the comparison of the bank with its archive. An operator resolves a fork with `bankctl backup keep`,
+and `comparison.marks.choice` records the last such `keep`. The comparison ends in a verdict (verdict.py):
 
     CURRENT     the bank has all writes of a head
     OUTDATED    it lacks writes of every head, and has no unshipped write of its own

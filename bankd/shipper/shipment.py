@@ -1,9 +1,5 @@
 """The state of a shipper's work on one timeline, and the check that the archive still matches that state.
 
-A *timeline* is one gapless history in the backup archive. It has an ORIGIN object, *log objects* (runs of log entries),
-*bases* (snapshots), and a CURRENT object that says how far it reaches. A *ticket* is the sequence number of a caller
-that waits for its writes to be archived. A ticket is *confirmed* when its caller is told that they are.
-
 core.py has the three jobs that use this state: read, ship and save_base.
 """
 

@@ -1,6 +1,6 @@
 """What a shipper needs from the bank that it copies, and from the clocks of its machine.
 
-The *shipper* copies a bank's log into a backup archive. nodes.py implements `LogSource` for a running bank.
+nodes.py implements `LogSource` for a running bank.
 """
 
 from collections.abc import Callable

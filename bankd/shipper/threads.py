@@ -1,8 +1,7 @@
 """Run the jobs of a shipper, each in a thread, and try again after their failures.
 
-The jobs (core.py) read the bank's log, upload it to the backup's store, and save *bases*, which are snapshots. Two
-more (waiters.py) start if calls can wait for the backup in the node. One *round* of a job is a generator, which yields
-each blocking call as a *step*.
+The jobs (core.py) read the bank's log, upload it to the backup's store, and save bases. Two more (waiters.py) start if
+calls can wait for the backup in the node. One round of a job is a generator, which yields each blocking call as a step.
 
 The threads share one lock. A thread holds it while it runs the core, and releases it during each I/O step. So the jobs
 interleave at exactly the same points as in the simulation. The threads are daemons, so that a store that hangs cannot

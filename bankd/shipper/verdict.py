@@ -1,9 +1,7 @@
 """Decide whether a bank is up to date with its archive, or is a stale or diverged copy.
 
-A *head* is a history in the archive that no bank has extended, and no operator has discarded with
-`bankctl backup keep`. An archive has one head, or several in a fork. The verdict follows from three facts about the
-bank. Only client writes count: restarts, snapshots, reports and expiries change none of these facts. To *ship* a write
-is to upload it to the archive.
+An archive has one head, or several in a fork. The verdict follows from three facts about the bank. Only client writes
+count: restarts, snapshots, reports and expiries change none of these facts.
 
 | `keep` has replaced it | it has all writes of a head | it has an unshipped write | verdict  |
 |------------------------|-----------------------------|---------------------------|----------|
@@ -12,8 +10,8 @@ is to upload it to the archive.
 | no                     | no                          | no                        | OUTDATED |
 | no                     | no                          | yes                       | DIVERGED |
 
-The verdict decides what the bank may do when `open_bank` opens it, and afterwards. A *rewind* is a restore to an
-earlier point in time, and `wait` is `bank.backup.wait`.
+The verdict decides what the bank may do when `open_bank` opens it, and afterwards. In this table, `wait` is
+`bank.backup.wait`.
 
 | verdict  | at its opening                                 | while it runs                    |
 |----------|------------------------------------------------|----------------------------------|
