@@ -1,8 +1,7 @@
 """The flags of `bankd sim`, and which of them can be combined.
 
-A *plan* lists the nodes, faults and client calls of one simulated run. It is generated ("drawn") from a seed, or read
-from a file. `bankd sim` runs either one plan (`one.py`) or the plans of many seeds (`many.py`). With `--mesh`, it
-simulates only the gossip protocol, instead of a cluster of Raft replicas.
+A plan is drawn from a seed, or read from a file. `bankd sim` runs either one plan (`one.py`) or the plans of many seeds
+(`many.py`). With `--mesh`, it simulates only the gossip protocol, instead of a cluster of Raft replicas.
 
 The exit code is 0 if nothing failed, 8 if something did, 130 after Ctrl-C, SIGTERM and SIGHUP, and 2 if the output or a
 file cannot be written.

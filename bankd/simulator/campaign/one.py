@@ -1,9 +1,8 @@
 """Run one plan and print its result. If it breaks an invariant, optionally shrink it.
 
-This implements `bankd sim --seed` and `bankd sim --plan`. A *plan* lists the nodes, faults and client calls of a
-simulated run. *Shrinking* removes as much of a plan as possible while the same invariant still breaks. A *transcript*
-is a plan saved as text. Its "from" line is a comment with the command that produced the plan. A *history* has the
-clients' calls and responses, for `bankd check-history`.
+This implements `bankd sim --seed` and `bankd sim --plan`. *Shrinking* removes as much of a plan as possible while the
+same invariant still breaks. A *transcript* is a plan saved as text. Its "from" line is a comment with the command that
+produced the plan. The run's history can be saved for `bankd check-history`.
 """
 
 import json

@@ -1,8 +1,7 @@
 """Generate, run and summarize one simulated run, behind one interface for both kinds of cluster.
 
-`CLUSTERS` simulates Raft replicas, and `GOSSIP` simulates members that only gossip. Each generates ("draws") a *plan*
-from a seed: the nodes, faults and client calls of the run. `one.py` and `many.py` are the callers. A *trace* describes
-the events of a run, in one column of notes for each node.
+`CLUSTERS` simulates Raft replicas, and `GOSSIP` simulates members that only gossip. Each draws a plan from a seed.
+`one.py` and `many.py` are the callers. A *trace* describes the events of a run, in one column of notes for each node.
 
 Results are small values, because a worker process sends them to its parent.
 """

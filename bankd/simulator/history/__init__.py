@@ -35,4 +35,15 @@ the steps in `legs/`, with the rules of the reference bank (`simulator/reference
 The checkers share no rule with `bankd.core.ledger`, so that they do not repeat its mistakes. Each checker also has its
 own rules for plain transfers. The two share code only for transactions, and for answers without a log index
 (`effects.py`, `readings.py`).
+
+These terms recur:
+
+- A *part* is a group of calls that shares no account and no id with the rest of the history (`calls.py`).
+- A *finding* is a violation: an answer that no correct bank could have given.
+- A *decision* is a command with its answer (`decisions.py`).
+- An *unknown write* is a write that got no answer. A *hypothesis* is a set of unknown writes that are assumed to have
+  taken effect (`hypotheses.py`).
+- The writes of log index i have the *position* 2i in the log. The reads of that index have 2i+1, because a read sees
+  whole entries (`real_time.py`).
+- A *cost* is a heuristic penalty without a unit. The less likely an assumption is, the more it costs.
 """

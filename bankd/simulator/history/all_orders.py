@@ -1,6 +1,6 @@
 """Search all orders of calls that real time allows, up to a bound on the work.
 
-The search works on one *part* of a history: a group of calls that shares no account or id with the rest (`calls.py`).
+The search works on one part of a history.
 
 `AllOrders` visits the returns in the order of time. A *state* is a bank, and the set of calls in progress that the bank
 has already run. To *pass* a return, the bank must have run the returning call and given its recorded answer. If it has

@@ -1,8 +1,7 @@
 """Turn the records of a history into calls, and split them into independent parts for the search.
 
-A history is the list of client calls that the checkers examine. Calls in different parts cannot affect each other, so
-each part is searched for a linearization on its own. A call's *names* are the things that it touches, such as accounts
-and ids.
+Calls in different parts cannot affect each other, so each part is searched for a linearization on its own. A call's
+*names* are the things that it touches, such as accounts and ids.
 
 The search runs the calls on a *model bank*: `Bank` for plain transfers, or `FullBank` for all rules. A model bank
 answers a batch with one `Fact` for each row, and any other write with a tuple of one `Fact`. `FullBank` may give the

@@ -1,7 +1,7 @@
 """Run the checkers for `bankd check-history`, and format their results as text, JSON and an exit code.
 
-A history records the calls of clients and their results. It has two checkers: the *witness* takes the order of the
-calls from the log indexes in their results, and the *search* looks for a linearization without trusting the indexes.
+The command runs both checkers: the witness, which trusts the log indexes in the results, and the search, which does
+not.
 """
 
 import json

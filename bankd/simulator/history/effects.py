@@ -1,8 +1,8 @@
 """Combine the answers of related calls (a `calls.Part`), to find out what each call did and when.
 
-The result is a list of `Effect`s, which the history checkers then try to put in order. A *row* is one transfer of a
-batch. An opening is a row that pays from the system account `@opening`. A read of a balance is a row whose source and
-target are the account, and whose amount is the balance.
+The result is a list of `Effect`s, which the history checkers then try to put in order. Every call is reduced to rows
+like those of a batch of transfers. An opening is a row that pays from the system account `@opening`. A read of a
+balance is a row whose source and target are the account, and whose amount is the balance.
 
 If the answer to a write was lost, a retry or a lookup of its id may still show its outcome, and that it was decided by
 then. If a lookup does not find an id, the id was decided later or never. So most writes get an outcome and a time

@@ -1,14 +1,13 @@
 """Find an order for the decisions of one log entry.
 
-A log entry carries many commands, and no answer shows their order. A *decision* is a command with its answer
-(`decisions.py`). An order is right if every decision fits the balances that the earlier decisions left. The history has
-one *record* for each call. So the rows of a batch share a record, and they must keep their sequence.
+A log entry carries many commands, and no answer shows their order. An order is right if every decision fits the
+balances that the earlier decisions left. The history has one record for each call. So the rows of a batch share a
+record, and they must keep their sequence.
 
 `replay.py` calls this module when the decisions of an entry do not fit in the order of the records. Throughout, `group`
 has these decisions, and `index` is the entry's log index. To *place* a decision is to append it to the order.
 
-An *unknown write* is a write that got no answer, and a *hypothesis* is a set of unknown writes that are assumed to have
-taken effect. An *extension* of a hypothesis adds further unknown writes that had been sent by the time of the entry.
+An *extension* of a hypothesis adds further unknown writes that had been sent by the time of the entry.
 
 Two things keep the search short. First, every answer says whether money moved, so the balances depend only on which
 decisions are placed, and not on their order. Each set of placed decisions is therefore examined only once. Second, a

@@ -1,23 +1,21 @@
 """Gather from a history what is known of every id and every log index.
 
-A history has one *record* for each call of a client, with its answer. If one answer says that transfer t1 was paid at
-log index 7, and a lookup as of index 9 does not find t1, an acknowledged write was lost. That is a `Finding` against
-the guarantee S1 of docs/reference/guarantees.md. The others here are M3 (an id has one outcome) and R1
-(linearizability).
+If one answer says that transfer t1 was paid at log index 7, and a lookup as of index 9 does not find t1, an
+acknowledged write was lost. That is a `Finding` against the guarantee S1 of docs/reference/guarantees.md. The others
+here are M3 (an id has one outcome) and R1 (linearizability).
 
 This is the first step of `witness.py`. `gather` passes over the records once, and prepares these for the replay:
 
 - `groups`: what was decided at an index, each id once, however many answers mention it. Answers that contradict each
   other (one id at two indexes, or with two outcomes) are findings already.
 - `reads`: what was read at an index.
-- `real_time`: the times of the calls and returns at each *position* in the log. A decision at log index i has the
-  position 2i. A read of that index has 2i+1, because it sees the whole entry.
+- `real_time`: the times of the calls and returns at each position in the log.
 - `unknown`: writes that may have taken effect, at an index that no answer names.
 
 The answer to a retry names the index at which the id was first decided. That happened between the first call that sent
 the id, answered or not, and the first return of an answer that mentions the id.
 
-The operations in a record are `Move` (a batch of transfers, with a *row* for each), `Open` (of an account), `Balance`,
+The operations in a record are `Move` (a batch of transfers, with a row for each), `Open` (of an account), `Balance`,
 and `OutcomeOf` (the lookup of an id).
 """
 

@@ -4,9 +4,8 @@ Such a write got no answer, for example because of a timeout. `replay.py` replay
 must allow for these writes. If a transfer of 10 from A timed out, and a later read finds A lower by 10, the transfer
 must have taken effect.
 
-A *hypothesis* is one set of unknown writes that are assumed to have taken effect. All hypotheses share the balances
-that follow from known writes; each adds what its own writes moved. The replay asks for every answer (a `Decision`)
-whether it fits some hypothesis:
+All hypotheses share the balances that follow from known writes; each adds what its own writes moved. The replay asks
+for every answer (a `Decision`) whether it fits some hypothesis:
 
 1. A hypothesis in which the answer fits is kept as it is.
 2. Otherwise it is extended by unknown writes on the accounts concerned, one at a time and fewest first, until the

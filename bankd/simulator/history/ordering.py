@@ -8,7 +8,7 @@ A *write* is an effect that changes balances. A *read* is an effect whose answer
 refusal that says how much was available. Other answers, such as "no such account", only restrict the balances.
 
 Only a few sets of concurrent writes add up to the balance that a read returned. `readings.py` lists these sets, each
-with a *cost* that says how unlikely it is. The search then works as follows:
+with a cost. The search then works as follows:
 
 - Each read *picks* one of its sets, at first the cheapest.
 - The effects are *placed*, which means appended to the order, each as late as possible. A read waits for the writes

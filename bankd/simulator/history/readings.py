@@ -11,9 +11,9 @@ it reports the balance. A set of writes is a bit mask of their `Effect.number`s.
 The balance is the sum of all writes before the read. Writes that had returned when the read was called are certainly
 among them. Of those that were in progress at the same time, any may be. But some sets of them are likelier than others:
 a node answers all calls of a log entry together, in any order, and answers entries in the order of the log. So a read
-probably saw all writes that returned before some pause between returns. Such a pause is a *cut*. The *cost* of a set of
-writes is a heuristic penalty: it grows with the distance of the cut from the read's own return, and with each write
-that the set puts on the other side of the cut.
+probably saw all writes that returned before some pause between returns. Such a pause is a *cut*. The cost of a set of
+writes grows with the distance of the cut from the read's own return, and with each write that the set puts on the other
+side of the cut.
 """
 
 import heapq

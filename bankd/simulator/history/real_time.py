@@ -1,8 +1,7 @@
 """Compare the order of the log with the order of real time.
 
-Every answered operation has a *position* in the log, and happened between its call and its return. The decisions of log
-index i have position 2i. Reads of that index have 2i+1, because a read sees whole entries. If A returned before B was
-called, A's position must come first. Two reads may share a position. Two writes may share one only if their calls
+Every answered operation has a position in the log, and happened between its call and its return. If A returned before B
+was called, A's position must come first. Two reads may share a position. Two writes may share one only if their calls
 overlapped, because both must have reached the leader before it proposed the entry.
 
 For example, a transfer is decided at index 7 (position 14), and returns. A linearizable read that is called afterwards

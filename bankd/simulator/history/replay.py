@@ -1,14 +1,13 @@
 """Replay the log index by index, and compare every answer with the balances of that moment.
 
-`witness.py` drives this replay with the answers that clients got. A *finding* is an answer that no correct bank could
-have given. A *hypothesis* is a set of unanswered writes that are assumed to have taken effect. `Hypotheses.special` has
-the accounts whose balance is therefore uncertain.
+`witness.py` drives this replay with the answers that clients got. `Hypotheses.special` has the accounts whose balance
+is uncertain because of unknown writes.
 
-A decision is a command with its answer: the tuple (source, target, amount, status, available, record number, log
-index). The decisions of an index are first tried in the order of their records, which is nearly always right and costs
-a few dict operations. If that order fails, `entry_order` tries other orders, and `hypotheses` adds writes of unknown
-outcome. After a wrong answer, the replay applies the answer anyway and *gives up* its accounts: it stops checking them,
-so that one wrong answer gives one finding.
+A decision is the tuple (source, target, amount, status, available, record number, log index). The decisions of an index
+are first tried in the order of their records, which is nearly always right and costs a few dict operations. If that
+order fails, `entry_order` tries other orders, and `hypotheses` adds writes of unknown outcome. After a wrong answer,
+the replay applies the answer anyway and *gives up* its accounts: it stops checking them, so that one wrong answer gives
+one finding.
 
 A read is a decision, too. Its source, `decision[0]`, is the account, and its amount is the balance that it saw.
 """

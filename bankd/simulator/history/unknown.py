@@ -4,14 +4,13 @@ A write has an unknown outcome if no client ever got an answer about it. The lin
 takes guesses from `Unknown.guesses`, and verifies each by a replay. So a bad guess costs time, but cannot cause a wrong
 verdict. These terms are used here:
 
-- An `Effect` is what one call wrote or read. The effects of known outcome are numbered in their likely order, and that
-  number is their *position*. Unknown writes are numbered separately. An effect happened between the times `called`
-  and `due`.
+- An `Effect` is what one call wrote or read. The effects of known outcome are numbered in their likely order. A
+  `position` here is that number, and not a position in the log. Unknown writes are numbered separately. An effect
+  happened between the times `called` and `due`.
 - A `Reading` is a read of a balance, with the known writes that were concurrent with it.
 - The *level* of an account is the net amount that unknown writes have added to it so far. If the known writes leave 100
   and a read returns 130, the level is 30. A read allows several levels if known writes were concurrent with it.
-- A *cost* is a heuristic penalty without a unit. The less likely an assumption is, the more it costs. MISREAD is the
-  cost of assuming that a read saw a level that is not among its likely ones.
+- MISREAD is the cost of assuming that a read saw a level that is not among its likely ones.
 
 The search is best-first, like A*, and goes from read to read. Where the level must change, it tries sets of unknown
 writes that add up to the difference. A transfer changes two accounts, so the reads of the other account soon show

@@ -4,10 +4,10 @@ The log indexes in the answers witness the order in which things happened, so th
 It takes a few microseconds per operation, and works for all read modes. The checker trusts the indexes: if two nodes
 disagree about an index, it notices only if an answer fits no log.
 
-A history splits into *parts*: groups of calls that share no account and no id with other groups (`calls.py`). A part is
-*plain* if it has only openings, simple transfers and reads. `Replay` checks the plain parts. The package `legs` checks
-the other parts, such as those with transactions or holds. The log order of all parts together must agree with real
-time. Answers without an index are checked by real time alone.
+A history splits into independent parts (`calls.py`). A part is *plain* if it has only openings, simple transfers and
+reads. `Replay` checks the plain parts. The package `legs` checks the other parts, such as those with transactions or
+holds. The log order of all parts together must agree with real time. Answers without an index are checked by real time
+alone.
 
 The checker finds wrong balances and statuses, one id with two outcomes (M3), an acknowledged id that is missing (S1), a
 log order that real time forbids (R1), and reads that are staler than requested. docs/reference/guarantees.md explains

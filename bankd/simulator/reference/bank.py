@@ -1,8 +1,7 @@
 """The reference bank's answer to each command, and the rows that it records (K3, K8, K23 to K25).
 
-The reference bank is a simple second implementation of the ledger, which tests and the simulator compare the ledger
-with. A *row* is one record of the bank's history. A transaction with one leg has one row. A longer one has a header
-row, and a row for each leg with the id "tx#1", "tx#2" and so on. K3 and similar ids refer to docs/reference/rules.md.
+A transaction with one leg has one row. A longer one has a header row, and a row for each leg with the id "tx#1", "tx#2"
+and so on. K3 and similar ids refer to docs/reference/rules.md.
 
 The bank handles one command at a time, and has no columns, account numbers or digests. An id is decided once: a retry
 gets the first outcome, and a request with other fields is a conflict. `Books` (rules.py) decides requests with a new

@@ -1,8 +1,7 @@
 """What the velocity limits of an account have counted, and when periods and days end.
 
-A velocity limit caps the amount or the number of an account's payments in a day, week or month. This module belongs to
-the reference bank, the simple model that the ledger is compared with. The rules are K43 to K45 in
-docs/reference/rules.md.
+A velocity limit caps the amount or the number of an account's payments in a day, week or month. The rules are K43 to
+K45 in docs/reference/rules.md.
 
 The calendar is that of Python's `datetime`, so it shares nothing with the ledger's. It also accepts invalid limits and
 days, because a call that got no answer may contain them, and the model still has to evaluate that call.

@@ -1,8 +1,7 @@
 """Compute the correct answer to a read from the reference bank, as of any log index (R1, K35, K36, K41, K47).
 
-The reference bank is the simple model that tests and the simulator compare the ledger with. They create a `BankAt` for
-the log index of the ledger's answer, and pass the answer to `mistake`. A *row* is one record of the bank's history. The
-ids above refer to docs/reference/guarantees.md and docs/reference/rules.md.
+Tests and the simulator create a `BankAt` for the log index of the ledger's answer, and pass the answer to `mistake`.
+The ids above refer to docs/reference/guarantees.md and docs/reference/rules.md.
 
 Limits: `mistake` checks only the first page of a list. The checkers `statements`, `changes` and `reports` page through
 the rest, and so do the ledger's tests.

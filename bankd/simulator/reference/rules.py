@@ -1,17 +1,16 @@
 """The rules of the bank: what each leg does to accounts, holds, currencies and periods, and why it is refused.
 
-A transaction is a list of legs that take effect together or not at all. A transfer is a transaction with one leg.
 Each rule is one condition here, and the first one that fails gives the reason. K26 and similar ids name the rules in
 docs/reference/rules.md.
 
 A leg tests all its rules before it changes anything. All values in the books are immutable, so a copy of their dicts
 is enough to undo a transaction. `values` defines them.
 
-This is the reference bank, the simple model that the ledger is compared with. It uses these terms:
+Further terms and fields:
 
 - A `Place` is the context of a leg: the log index, the timestamp and the caller.
-- A *chain* is a run of legs, linked by `continues`, that share one amount. Each leg takes what the earlier legs left.
-  An ordinary chain drains several sources in order. A *waterfall* fills several targets up to their ceilings.
+- The legs of a chain or a waterfall are linked by `continues`, and share one amount. Each leg takes what the earlier
+  legs left.
 - A capture *beyond* a hold takes more than the hold has reserved. The excess is tested like a transfer.
 - A leg with `up_to` takes what its source can give, even if that is less than its amount. `at_most` caps a leg's share.
 - An account *has ended* once its `spend_until` has passed.

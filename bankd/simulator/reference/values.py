@@ -1,7 +1,6 @@
 """The values that the reference bank's `rules` work with: legs, accounts, holds, currencies, and the outcome of a leg.
 
-The reference bank is the simple model that the ledger is compared with. A *leg* is one step of a transaction. K9 and
-similar ids refer to docs/reference/rules.md.
+K9 and similar ids refer to docs/reference/rules.md.
 
 A currency is its code, and the default currency is "" even after it has got a code.
 """

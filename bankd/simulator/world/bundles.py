@@ -1,7 +1,7 @@
 """Join client calls that reach a simulated node together into one bundle, as `server/node/tasks/bundles.py` does.
 
-A bundle is one batch request made of several small requests, its *parts*. `process.py` passes in the waiting calls
-before each turn of the node's event loop. A call's `origin` identifies the authenticated caller.
+`process.py` passes in the waiting calls before each turn of the node's event loop. A call's `origin` identifies the
+authenticated caller.
 
 The product's own functions decide which calls can be joined, join them (`wire.bundles`), and split the result
 (`core.ledger.bundles`). The checkers of a replica see the bundle as one call. The history has the calls of the clients,

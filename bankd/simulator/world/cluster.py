@@ -1,7 +1,6 @@
 """Carry out a plan: run a whole cluster, its clients and its faults on one queue of events.
 
-A plan lists the nodes, faults and client calls of one run. "The product" is the real bankd code that the simulated
-nodes run. V1 is the liveness guarantee in docs/reference/guarantees.md.
+V1 is the liveness guarantee in docs/reference/guarantees.md.
 
 A run has three phases:
 

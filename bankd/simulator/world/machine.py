@@ -1,8 +1,7 @@
 """A simulated machine: its disk, its clocks, and the process that starts and ends on it.
 
 `cluster.py` creates one machine for each node. The network delivers messages to it, and `faults.py` injects faults. A
-*founder* is an initial member of the cluster. A node that has lost data must *refill*: it counts for no quorum until a
-leader has sent it the log again. A `Hello` is the handshake message of a connection.
+`Hello` is the handshake message of a connection.
 
 Everything that happens in a process goes through `_enter`. It knows whether the process has ended or is suspended, and
 ends it when its disk fails or the machine loses power in the middle of a disk operation. A process that ended by itself

@@ -1,14 +1,13 @@
 """Run one process of a simulated node, using the real server's event loop (`bankd/server/turns`).
 
-That loop works in *turns*. A turn passes the queued events to the replica, and carries out the replica's effects, such
-as disk writes, messages and replies. A real node gets its timers, network and disk from trio, sockets and threads. This
-module supplies simulated ones.
+A turn passes the queued events to the replica, and carries out the replica's effects, such as disk writes, messages and
+replies. A real node gets its timers, network and disk from trio, sockets and threads. This module supplies simulated
+ones.
 
 A turn takes no simulated time. To simulate batching, a node may delay each turn by `NodeTraits.turn_ns`. All events
 that arrive during the delay are handled in the same turn.
 
-The *watchers* are the checkers and the trace of the run. A *bundle* joins several client calls into one request.
-*History files* hold old transfers that have left the memory. A leader *refills* a node that has lost data.
+The *watchers* are the checkers and the trace of the run.
 """
 
 from collections import defaultdict

@@ -1,7 +1,6 @@
 """Check calls that involve transactions, currencies, holds, closings or recorded reversals (K23 to K63).
 
-Both checkers use this package: the witness, which trusts log indexes, and the search, which does not. They split a
-history into *parts*, which are groups of calls that share no account or id with other groups.
+Both checkers use this package: the witness, which trusts log indexes, and the search, which does not.
 
 The shortcuts for plain transfers assume that the order of payments does not affect the state, and that only a balance
 can refuse a transfer. Account settings break both assumptions. So parts with these features have their own steps:
@@ -14,6 +13,9 @@ can refuse a transfer. Account settings break both assumptions. So parts with th
     holds.py       the same for holds and velocity limits
     log_order.py   search for an order that keeps the places; the witness wants to know if there is one, and the search
                    tries the same order with the real times
+
+A write whose log index is not known is *doubtful*: it may take effect at any later index, or never. So is a hold that a
+write of unknown outcome names. claims.py explains claims and places.
 
 In a history of any size, the witness finds:
 - an id that is decided at two indexes, a log order that real time forbids, and times that do not rise with the index

@@ -5,10 +5,9 @@ The history checkers run calls on this model in many orders, to find one that gi
 Like the bank for plain transfers (`history/bank.py`), `FullBank` is immutable: `answer` returns a new bank. A transfer
 is a transaction with one leg here.
 
-*Log time* is the timestamp of a log entry, which decides when holds expire, for example. Each account has a *clock*:
-the log time up to which it has advanced. A transaction runs at the log time that a recorded answer gives for its id. If
-no answer gives one, the bank assumes the earliest possible time. `Doubt` records the first time at which that
-assumption could change an answer.
+Log time decides when holds expire, for example. Each account has a *clock*: the log time up to which it has advanced. A
+transaction runs at the log time that a recorded answer gives for its id. If no answer gives one, the bank assumes the
+earliest possible time. `Doubt` records the first time at which that assumption could change an answer.
 """
 
 from collections.abc import Sequence

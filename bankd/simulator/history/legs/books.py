@@ -1,7 +1,7 @@
 """The reference bank's state, adapted for a search: copies are cheap, and each account has its own clock.
 
-The reference bank is the simple model of the ledger's rules, and `Books` is its state. `legs/bank.py` copies that state
-for every write that the search for a linearization tries.
+`Books` is the state of the reference bank. `legs/bank.py` copies that state for every write that the search for a
+linearization tries.
 
 With plain transfers, the same commands and answers give the same state in any order. Here the order matters: of two
 updates of a floor, the later update wins. So `TimedBooks` keeps a `fingerprint`, a hash of all order-dependent state,

@@ -9,8 +9,8 @@ sets, and the values from writes of unknown outcome. A violation is reported onl
 value, and so in every order.
 
 `log_order.py` runs this check before its search. The input is a `Placed`: related client calls, sorted by their
-positions in the log. Its `claims` are the writes whose log index is known. Any other write is *doubtful*: it may take
-effect at any later index, or never. A `record` is the number by which a finding cites a call of the history.
+positions in the log. Its `claims` are the writes whose log index is known. Any other write is doubtful. A `record` is
+the number by which a finding cites a call of the history.
 
 Ids such as M2 and K45 refer to docs/reference/guarantees.md and docs/reference/rules.md.
 """

@@ -3,7 +3,7 @@
 This prepares the search in `log_order.py`. With places in `call_ns` and `return_ns`, the ordinary search for a
 linearization tries only orders that agree with the log.
 
-A *place* is a position as in `real_time`: 2i for the writes of log index i, and 2i+1 for the reads of that index.
+A *place* is a position in the log, as in `real_time`.
 
 An answer that names a log index *claims* that its id was decided there. Each claim becomes one call at that place,
 however often the id was retried. The reads of one index become one call, because they saw the same state. An answer

@@ -1,14 +1,14 @@
 """Check holds and velocity limits in one pass over the log, without a search (M8 to M10, K40).
 
-`bounds.py` passes in the legs of each log entry, as clients' answers show them. A *finding* is a violation: an
+`bounds.py` passes in the legs of each log entry, as clients' answers show them. The check reports a finding if an
 account's `held` or `incoming` differs from its open holds (M8), a hold gives more than it has or ends twice (M9), a
-velocity limit is exceeded (M10), or a hold expires early or late (K40). A hold is *due* from its expiry time on. The
-timestamp of an entry may be known only as a range, and then so is the expiry time.
+velocity limit is exceeded (M10), or a hold expires early or late (K40). The timestamp of an entry may be known only as
+a range, and then so is the expiry time.
 
 As in `bounds`, a finding must be true for every order within an entry, no matter which writes of unknown outcome took
 effect. So each hold has a lower and an upper bound (`least`, `most`) for the amount that it still reserves. The lower
-bound is 0 once the hold may be due, or is *doubtful*, which means that a write of unknown outcome names it. The upper
-bound is 0 once a known entry is later than the hold's expiry.
+bound is 0 once the hold may be due, or is doubtful. The upper bound is 0 once a known entry is later than the hold's
+expiry.
 
 A capture with `beyond_hold` succeeds whether its hold is open or not. Unless it has certainly ended the hold, it counts
 here as a write of unknown outcome.

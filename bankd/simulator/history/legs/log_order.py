@@ -1,14 +1,13 @@
 """Search for an order of calls that agrees with the log indexes in their answers.
 
-The search works on one *part* of a history: a group of calls that share accounts or ids. claims.py gives each call a
-*place*, its position in the log. The writes of log index i have the place 2i, and the reads that saw that index have
-the place 2i+1. A *claim* is a call that decided an id at a known place.
+The search works on one part of a history. claims.py gives each call its place in the log, and makes a claim of each
+call that decided an id at a known place.
 
 The search is the linearizability search of all_orders.py, with places instead of times. A `Placed` part has copies of
 the real calls, whose `call_ns` and `return_ns` hold their first and last possible place. The two are equal if the place
 is known. So calls are concurrent only if they share a log entry or name no index, and there is far less to try.
 
-The search visits the calls in the order of their returns. To *pass* a return, it runs calls in progress on a model bank
+The search visits the calls in the order of their returns. To pass a return, it runs calls in progress on a model bank
 until the returning call gets its recorded answer, and it backtracks if that fails.
 
 There are two entry points. `witnessed` serves witness.py, the checker that trusts log indexes, and reports a violation

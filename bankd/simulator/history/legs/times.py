@@ -1,8 +1,8 @@
 """Derive the timestamps of log entries from the answers in a history.
 
 A history has a `Record` for each call of a client, and involves two clocks. The *history's clock* says when a call was
-sent (`call_ns`) and when it returned (`return_ns`). *Log time* is the timestamp that a leader gives to a log entry. It
-decides hold expiries, velocity periods, period closings and `spend_until`.
+sent (`call_ns`) and when it returned (`return_ns`). The other clock is log time, which decides hold expiries, velocity
+periods, period closings and `spend_until`.
 
 The answer to a write has the timestamp of its entry. The answer to a read has no timestamp, and no client sees the
 empty entries of an idle leader. So the time of some entries is only known to lie between two known timestamps.

@@ -1,8 +1,8 @@
 """Check that a node answers each call that it received (`waiting_calls`) once, and correctly (M3, R1, K11).
 
-`Checkers` calls this module when a leader proposes entries and when a node replies. The *reference bank* is a simple
-model of the ledger that applies the committed log. A node's *checked clock* is the time that it has verified against
-its peers' clocks. The ids refer to docs/reference/guarantees.md and docs/reference/rules.md.
+`Checkers` calls this module when a leader proposes entries and when a node replies. A node's *checked clock* is the
+time that it has verified against its peers' clocks. The ids refer to docs/reference/guarantees.md and
+docs/reference/rules.md.
 
 The checker finds out from the bytes of an entry which calls the leader put into it: a header of fixed size is followed
 by the requests of waiting calls, in the order of their arrival. It then checks these rules:

@@ -1,8 +1,8 @@
 """Pass each event of a run to the checkers that it concerns.
 
-A *turn* is one iteration of a node's event loop: the replica handles ("steps") some events, and returns effects such as
-writes, messages and replies. Within a turn, causes are checked before their effects: roles, writes, commits, applied
-entries, answers, messages. Most turns are only heartbeats, so a checker is called only when its subject has changed.
+In a turn, the replica handles ("steps") some events, and returns effects such as writes, messages and replies. Within a
+turn, causes are checked before their effects: roles, writes, commits, applied entries, answers, messages. Most turns
+are only heartbeats, so a checker is called only when its subject has changed.
 
 Most methods of a checker are named after what has happened: `self._commits.advanced(...)` tells the checker of commits
 that a node's commit index has advanced. A `NodeRecord` is what the checkers know about one node. Its `leads` is the

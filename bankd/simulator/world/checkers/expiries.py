@@ -1,8 +1,8 @@
 """Check that a hold expires neither too early nor too late by the true clocks (K40).
 
-A hold is *due* from its expiry time on, and the next log entry then expires it. The reference bank, a model of the
-ledger, says which holds an entry expires, given the entry's timestamp. times.py says which timestamps a leader may use:
-those near the clocks of a majority (K15). This module checks when a leader writes such entries:
+The next log entry expires a hold that is due. The reference bank says which holds an entry expires, given the entry's
+timestamp. times.py says which timestamps a leader may use: those near the clocks of a majority (K15). This module
+checks when a leader writes such entries:
 
 - A leader writes no entry that expires a hold, until the latest time that K15 allows has reached the hold's expiry.
 - A healthy cluster makes an entry within 10 election timeouts after a hold is due, although no client writes. It is

@@ -3,9 +3,8 @@
 The records are built from what a node wrote, and from what its disk reported as durable. None of this is taken from the
 replica, so the checkers can detect a replica that is wrong about its own state.
 
-The *chain* is the list of all committed entries, so index i is `chain[i - 1]`. The *plan* lists the faults of the run.
-It can make a node lose data, by a flipped bit (`Rot`), an `OlderCopy` of its directory, or a `Wipe`. A leader must then
-*refill* the node, that is, send it the data again.
+The *chain* is the list of all committed entries, so index i is `chain[i - 1]`. The plan can make a node lose data, by a
+flipped bit (`Rot`), an `OlderCopy` of its directory, or a `Wipe`. A leader must then refill the node.
 """
 
 from bisect import bisect_left

@@ -1,8 +1,7 @@
 """Check that the cluster version never decreases, and rises only if all members support it (S5, `core.versions`).
 
-The *cluster version* is stored in the Raft configuration, and says which features log entries may use. A run mixes an
-old and a new release of bankd. A node's `version_max` is the highest cluster version that its release can read. The
-codes of the rules, such as S5 and K14, are in docs/reference/guarantees.md and docs/reference/rules.md.
+A run mixes an old and a new release of bankd. A node's `version_max` is the highest cluster version that its release
+can read. The codes of the rules, such as S5 and K14, are in docs/reference/guarantees.md and docs/reference/rules.md.
 
 - A leader writes each entry under the version of the newest configuration in its log. If it runs the old release, it
   writes at most that release's version. It puts no newer field, such as a memo, into an entry of an older version,

@@ -7,8 +7,7 @@ fault may happen:
 - The senders crash one after the other, or the leadership is transferred.
 - The receiver loses its connections again.
 
-To *draw* is to generate from a seeded random stream. Faults happen in the first `safety_ns` of a run, `timeout_ns` is
-the election timeout, and probabilities are in parts per million (PPM).
+`timeout_ns` is the election timeout.
 """
 
 from collections.abc import Callable, Iterator, Sequence

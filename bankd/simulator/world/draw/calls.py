@@ -6,8 +6,7 @@ calls during a fault or soon after. A transfer moves a little, or more than the 
 or break a rule so that every node refuses it. Clients sometimes use an id again, with the same fields or with others
 (C03 in tests/FAULTS.md), to test that an id takes effect only once (M3 in docs/reference/guarantees.md).
 
-To *draw* is to generate from a seeded random stream. Calls and faults happen in the first `safety_ns` of a run. A
-`Move` is a batch of transfers, its *rows*. Probabilities are in parts per million (PPM).
+A `Move` is a batch of transfers.
 """
 
 from collections.abc import Sequence

@@ -1,7 +1,6 @@
 """Draw calls that extend holds, or capture more than a hold has reserved, as card payments do (K61 to K63).
 
-To *draw* is to generate from a seeded random stream, and a *teller* is a generator of client requests. `draw/plan.py`
-calls `with_cards` for the seeds that `has_cards` selects.
+`draw/plan.py` calls `with_cards` for the seeds that `has_cards` selects.
 
 These calls replace many of the captures and releases that `HoldTeller` generates. So they too race with expiries, cross
 a midnight, are sent twice, and name holds that have ended or belong to other accounts.

@@ -3,8 +3,7 @@
 Each kind has a random stream that is named after its function. So leaving out one kind does not change the others, but
 renaming a function changes the faults that it draws.
 
-To *draw* is to generate from a seeded random stream. `plans/plan.py` explains the classes of faults. Probabilities are
-in parts per million (PPM), and ids such as N12 refer to tests/FAULTS.md.
+`plans/plan.py` explains the classes of faults. Ids such as N12 refer to tests/FAULTS.md.
 """
 
 from collections.abc import Callable, Iterator, Sequence

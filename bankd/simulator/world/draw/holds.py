@@ -1,13 +1,11 @@
 """Draw calls that use holds and velocity limits (K38 to K44), timed to race with expiries, faults and midnight.
 
-To *draw* is to generate from a seeded random stream, and a *teller* is a generator of client requests. Calls and faults
-happen in the first `safety_ns` of a run. A hold is *due* from its expiry time on. A choice that is listed several times
-is that much more likely. A *follow-up* is a later call that captures or releases a hold that an earlier call has
-placed. Codes such as K38 name rules in docs/reference/rules.md.
+A *follow-up* is a later call that captures or releases a hold that an earlier call has placed. Codes such as K38 name
+rules in docs/reference/rules.md.
 
 Most holds live for a part of the run. Some become due during a fault, and some at the moment when a client captures
 them. In some runs all clients pause for a while, and some runs end with a long idle time. Without client writes, the
-leader must append entries of its own to expire holds. A few runs have a *backlog*: more holds become due together than
+leader must append entries of its own to expire holds. A few runs have a backlog: more holds become due together than
 one entry may expire (EXPIRIES_MAX), while clients capture and read those that must wait for the next entry.
 
 The clocks are set so that each run crosses a midnight, at the UTC offset that most of its limits use. That midnight may

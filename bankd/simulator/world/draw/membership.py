@@ -4,8 +4,7 @@ An operator asks for one change after the other. Some follow before the last one
 that they remain unfinished. Most changes make sense after those before them. Others are arbitrary, and may be refused.
 A node that lost its disk is removed, and added again under its old name.
 
-To *draw* is to generate from a seeded random stream. The *founders* are the initial members. All changes begin in the
-first `safety_ns` of the run.
+All changes begin in the first `safety_ns` of the run.
 """
 
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,6 @@
 """Add closed periods (K45 and K46 in docs/reference/rules.md) to a plan whose clients send transactions.
 
-A plan lists the faults and client calls of a simulated run, which happen in its first `safety_ns`. Once an accounting
-period is closed, the bank refuses legs whose value date lies in it.
+Once an accounting period is closed, the bank refuses legs whose value date lies in it.
 
 The plan's legs already have value dates on three consecutive days (`DAYS`). A day can be closed once it has ended at
 UTC-12, and the clocks are set so that the second day ends there during the run. So the first day can be closed from the

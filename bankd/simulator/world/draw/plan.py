@@ -1,8 +1,6 @@
 """Draw a plan from a seed: every run gets its own mix of faults.
 
-A *plan* lists the nodes, settings, faults and client calls of one simulated run. To *draw* is to generate from a seeded
-random stream. Faults happen in the first `safety_ns` of the run, and the *repair* then ends them. "The product" is
-bankd itself. The order of the draws from a stream matters: changing it changes the plans of existing seeds.
+The order of the draws from a stream matters: changing it changes the plans of existing seeds.
 
 This is swarm testing (Groce et al., "Swarm Testing", ISSTA 2012). Runs that leave out most kinds of faults, and have
 many faults of the other kinds, find more bugs than runs with all kinds. So each kind of fault is on or off, each range

@@ -1,11 +1,5 @@
 """Draw calls that spend from several accounts in chains, and from credit that expires (K52 to K54).
 
-To *draw* is to generate from a seeded random stream, and a *teller* is a generator of client requests. A choice that is
-listed several times is that much more likely.
-
-A *grant* is an account with a little money and a `spend_until` time, its end. A *chain* is a run of legs that share one
-amount: each leg takes what the earlier legs could not.
-
 Clients keep opening grants that end soon. They spend from the latest grants in chains, in single legs and in batches,
 before and after the end. The calls of `HoldTeller` go on meanwhile. These calls retry, refund, capture and release the
 legs of chains, and they freeze, limit and close the grants.

@@ -1,8 +1,7 @@
 """Draw the client calls of a simulated run that uses transactions, currencies and account settings (K23 to K36).
 
-To *draw* is to generate from a seeded random stream. A choice that is listed several times, as in
-`*[self._submit] * 5`, is that much more likely. A `Submit` is a call with transactions, a `Move` a batch of plain
-transfers, and an `Ask` a query. The currency "" is the default currency.
+A `Submit` is a call with transactions, a `Move` a batch of plain transfers, and an `Ask` a query. The currency "" is
+the default currency.
 
 The generator does not know which calls will take effect, so it keeps everything small: few accounts, and amounts and
 bounds from the same few numbers. Then most legs succeed, and many meet a bound exactly. Each account has a usual

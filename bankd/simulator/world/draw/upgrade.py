@@ -1,7 +1,6 @@
 """Draw upgrades: nodes get the new release while the cluster serves, and operators raise the cluster version.
 
-To *draw* is to generate from a seeded random stream. The *cluster version* says which features the log may use, and can
-rise only when all members support it. `safety_ns` is the length of the part of the run in which faults happen.
+The cluster version can rise only when all members support it.
 
 There are three kinds of runs:
 

@@ -2,10 +2,7 @@
 
 The rules are K56 to K58 in docs/reference/rules.md.
 
-A *debt* is an account with no floor and a ceiling of 0. A *waterfall* is a run of legs that share one amount, and fill
-their targets up to the ceiling in order. A *chain* likewise drains several sources in order, and a *grant* is an
-account whose credit expires (`spending.py`). A *teller* generates ("draws") client requests from a seeded random
-stream.
+A *debt* is an account with no floor and a ceiling of 0.
 
 Clients keep borrowing on a few debts, and repay them from grants or from outside. The calls of `SpendTeller` go on
 meanwhile. They retry and refund the waterfalls. They also freeze, limit and close the debts, and place holds for them.

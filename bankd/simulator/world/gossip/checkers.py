@@ -1,8 +1,7 @@
 """Check what gossip members believe about each other. A violation is reported under the code G1.
 
-The protocol is SWIM. A `Claim` is a statement about one member: its state at an incarnation. A *turn* is one iteration
-of a member's event loop, and a *period* is SWIM's protocol period. A *twin* is a second process that uses a member's
-name. A member is *disturbed* while a fault could make others rightly suspect it.
+The protocol is SWIM. A *period* is SWIM's protocol period. A *twin* is a second process that uses a member's name. A
+member is *disturbed* while a fault could make others rightly suspect it.
 
 After each turn that changed something, and once in a period, `GossipChecker` compares the beliefs of a member with the
 facts and with its earlier beliefs:

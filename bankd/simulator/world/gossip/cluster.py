@@ -1,6 +1,6 @@
-"""Simulate a gossip cluster that runs "the product", which is bankd's real implementation of SWIM.
+"""Simulate a gossip cluster that runs the product's own implementation of SWIM.
 
-A *plan* lists the members and faults of one run. The run has three phases:
+A run has three phases:
 
     faults      The plan's faults happen, until `plan.safety_ns`.
     agreement   Everything is repaired, except members that stay down. Each member must come to see exactly the running

@@ -1,7 +1,7 @@
 """Draw the plan of a gossip cluster from a seed: every run gets its own mix of faults (see `world/draw/plan.py`).
 
-To *draw* is to generate from a seeded random stream. `gossip/plan.py` explains the classes of faults, which happen in
-the first `safety_ns` of a run. `seed` is the random seed, whereas `seeds` are the members through which others join.
+`gossip/plan.py` explains the classes of faults, which happen in the first `safety_ns` of a run. `seed` is the random
+seed, whereas `seeds` are the members through which others join.
 
 Most clusters are small, because most faults need only three members. Some have 50 members, and a few up to 200. These
 run only briefly. The product promises to survive everything that is drawn.

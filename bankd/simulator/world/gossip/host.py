@@ -1,8 +1,8 @@
 """One simulated machine and its process, which drives a `Mesh` as a node does.
 
-`Mesh` is bankd's implementation of SWIM, a state machine without I/O. In each iteration of its event loop, a *turn*,
-the process handles all waiting messages, fires the timers that are due, and sends what the mesh returns. After a pause,
-either messages or timers may come first, because an operating system promises no order between them.
+`Mesh` is bankd's implementation of SWIM, a state machine without I/O. In each turn of its event loop, the process
+handles all waiting messages, fires the timers that are due, and sends what the mesh returns. After a pause, either
+messages or timers may come first, because an operating system promises no order between them.
 """
 
 from collections.abc import Mapping, Sequence

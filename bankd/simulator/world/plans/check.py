@@ -1,7 +1,6 @@
 """Refuse a plan that cannot be carried out, or that would do something other than it says.
 
-A plan lists the nodes, settings, faults and client calls of a simulated run. `bankd sim --plan` calls `checked` on the
-plan that it has read. Each helper yields one error message for each problem.
+`bankd sim --plan` calls `checked` on the plan that it has read. Each helper yields one error message for each problem.
 
 A generated plan is always valid, but a hand-written plan may not be. Without these checks, a misspelt disk operation
 would never fail, a fault after the end would never begin, and an invalid setting would look like a bug in the product.

@@ -1,7 +1,6 @@
 """Find a small plan that breaks the same invariant as a large one.
 
-A plan lists the nodes, settings, faults and client calls of a simulated run. `bankd sim --shrink` uses this module for
-both `Plan` and `GossipPlan`, which is why fields are looked up by name.
+`bankd sim --shrink` uses this module for both `Plan` and `GossipPlan`, which is why fields are looked up by name.
 
 Each pass proposes simpler plans. The best plan so far is replaced whenever the same invariant breaks in one of them.
 Delta debugging removes items from the plan's lists (Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing

@@ -1,8 +1,7 @@
 """Write a plan as text, and read it back. Each thing that a person may want to remove or change has its own line.
 
-A plan lists the nodes, settings, faults and client calls of a simulated run. In this example, faults happen in the
-first 40 seconds (`safety`). Then all nodes but n3 are repaired (`stays-down`). `traits` describes a node's clocks and
-event loop, and `move` is a batch of transfers.
+In this example, faults happen in the first 40 seconds (`safety`). Then all nodes but n3 are repaired (`stays-down`).
+`traits` describes a node's clocks and event loop, and `move` is a batch of transfers.
 
     # what the run once showed
     seed 42

@@ -1,7 +1,7 @@
 """Write each value of a plan as a word, and read it back exactly.
 
-A plan describes a simulated run, and `text.py` builds the lines of its file from these words. For example, the fields
-of a `Crash` become `n3 power operations=3`.
+`text.py` builds the lines of a plan's file from these words. For example, the fields of a `Crash` become `n3 power
+operations=3`.
 
 The words for a class follow from the names and types of its fields, so a new field needs nothing here. Ids (`n3`) and
 links (`n1>n2`) are written without a key, in the order of the fields. A bool is a *switch*: its name is written if it

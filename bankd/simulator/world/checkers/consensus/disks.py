@@ -8,8 +8,8 @@ snapshot and writing the log.
 
 If an injected fault replaces a data directory, the checker accepts its content, and other checkers test the
 consequences. A flipped bit is different: the node must detect the damage, and continue without the damaged file. If the
-log is damaged, the node begins an empty log and reports that it needs a *refill*: the leader must send it the data
-again. The node must still have its durable term and vote. `refills` checks what a node may do during a refill.
+log is damaged, the node begins an empty log and reports that it needs a refill. The node must still have its durable
+term and vote. `refills` checks what a node may do during a refill.
 
 D2: a process that has ended does nothing more, and never reports a write that its disk had not confirmed. The simulator
 itself ends a process whose disk fails. So only tests of real processes can check that a node exits in that case.

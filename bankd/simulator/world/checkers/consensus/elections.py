@@ -8,8 +8,8 @@ S4: no node votes for a candidate whose log ends before its own (paper 5.4.1).
 
 V1: a follower gives up on a leader before the election timeout only if the process that led has ended.
 
-The ids refer to docs/reference/guarantees.md, and "paper" is the Raft paper. A *turn* is one iteration of a node's
-event loop. A `Persist` is a log write, with the messages to send once it is durable.
+The ids refer to docs/reference/guarantees.md, and "paper" is the Raft paper. A `Persist` is a log write, with the
+messages to send once it is durable.
 """
 
 from collections.abc import Sequence

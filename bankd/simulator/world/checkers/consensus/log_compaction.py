@@ -2,15 +2,14 @@
 
 For example, a run fails if a node applies an entry at which a snapshot is due, and begins none. Such an entry is a
 *milestone*. This module computes the milestones on its own; core/replica/snapshot_policy.py has the reasons for them.
-`turned` runs after each *turn*, which is one iteration of a node's event loop. Each `_check_...` method returns the
-description of a violation, or None.
+`turned` runs after each turn. Each `_check_...` method returns the description of a violation, or None.
 
 - A snapshot begins at every milestone, in the turn that applies its entry. A snapshot begins elsewhere only if the
   newest one is damaged. Milestones are the same for all nodes, so all nodes have the same snapshots, and another leader
   can continue to send one.
-- A node makes one snapshot at a time. A snapshot moves old transfers (*rows*) to history files, and the next one waits
-  until the node has *forgotten* these, that is, dropped them from memory. If the node passes several milestones
-  meanwhile, it takes a snapshot only for the newest.
+- A node makes one snapshot at a time. A snapshot spills old rows to history files, and the next one waits until the
+  node has dropped these from memory. If the node passes several milestones meanwhile, it takes a snapshot only for the
+  newest.
 - A snapshot becomes durable or fails within a bounded time, if the process runs and its disk is healthy.
 - In the turn in which a snapshot became durable, the log in memory drops the entries that two snapshots cover. It may
   keep the entries that are not durable on this node yet. A leader may also keep the entries after a snapshot that it is

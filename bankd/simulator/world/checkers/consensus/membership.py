@@ -10,8 +10,7 @@ These changes are allowed:
 The check runs when a leader appends a configuration. That is enough, because the entry has the same predecessors in
 every log (logs.py checks that).
 
-Liveness (V1): after the simulator has ended all faults (the *repair*), a node that is not a voter in any possible
-configuration stops campaigning.
+Liveness (V1): after the repair, a node that is not a voter in any possible configuration stops campaigning.
 
 See docs/reference/guarantees.md for S2 and V1.
 """

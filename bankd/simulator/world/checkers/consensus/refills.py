@@ -1,9 +1,9 @@
 """Check that a node that lost data counts towards no quorum until a leader has refilled its log (S1, S2).
 
 A node loses data if the run's plan flips a bit on its disk (`Rot`), puts back an `OlderCopy` of its directory, or
-empties it (`Wipe`). The node then *sets aside* its log, begins an empty one, and is *refilled*: the leader sends it the
-data again. `NodeRecord.lost` keeps what the disk had before. The file META has the node's identity, and STATE the copy
-of its term and vote. Codes such as S1 and D1 refer to docs/reference/guarantees.md.
+empties it (`Wipe`). The node then sets its log aside, begins an empty one, and is refilled. `NodeRecord.lost` keeps
+what the disk had before. The file META has the node's identity, and STATE the copy of its term and vote. Codes such as
+S1 and D1 refer to docs/reference/guarantees.md.
 
 A commit, now or later, may depend on an acknowledgement that the node sent before the loss. So the node counts again
 only when it has recovered every entry that it once held and that is committed by then. commits.py checks that

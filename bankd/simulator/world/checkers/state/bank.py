@@ -1,7 +1,7 @@
 """The reference bank of a run, which applies the chain of committed entries (`commits`).
 
-The reference bank is a simple model of the ledger. The other checkers compare the states and answers of nodes with it.
-While it applies entries, it also covers these rules of docs/reference/rules.md:
+The other checkers compare the states and answers of nodes with this bank. While it applies entries, it also covers
+these rules of docs/reference/rules.md:
 
 - K15: the timestamps of entries must strictly increase.
 - K19, K20: a transfer in an entry of an older cluster version has none of the later fields, whatever its client sent.

@@ -1,7 +1,7 @@
 """Check that history files have the same bytes on every node, and are durable when a node lists them (D1, S3).
 
-A ledger *spills* its oldest transfers from memory to immutable history files. The ledger does no I/O itself: if a query
-needs spilled rows, it returns a `...Wanted` value, and its caller supplies the data.
+The ledger does no I/O itself: if a query needs spilled rows, it returns a `...Wanted` value, and its caller supplies
+the data.
 
 The checkers keep one copy of each file. From it they read the transfers that a ledger no longer has in memory, without
 touching a node's disk. states.py and reports.py compare these transfers like everything else in a ledger.

@@ -12,7 +12,7 @@ A violation names its rule by the id in docs/reference/guarantees.md (M) or docs
     M9    the amounts and expiry of holds    K62   captures beyond a hold
     M10   velocity limits
 
-A *row* records one leg, or the expiry of a hold. These are some of its optional fields:
+The expiry of a hold has a row, too. These are some of a row's optional fields:
 - `asked` is the requested amount.
 - `held` is what the hold still reserves after the row.
 - `beyond` is the part of a capture that the hold did not cover.

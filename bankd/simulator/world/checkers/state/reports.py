@@ -1,7 +1,6 @@
 """Check that searches and turnovers equal the reference bank's, in memory and in history files (K47, K51).
 
-A *search* lists the history records (*rows*) that match a filter. A *turnover* reports the debits and credits of a
-period. The reference bank is a simple model of the ledger, and history files hold the rows that have left the memory.
+A search lists the rows that match a filter, and a turnover reports the debits and credits of a period.
 
 The checker queries after the run is over, so it cannot change the run. Each node gets different queries, and all pages
 are compared. The queries are drawn from the rows of the run: a search takes its conditions from one row, and a period

@@ -9,8 +9,7 @@ or to receive, but never reported.
 A node's own snapshot must have the term, the configuration, the cluster version and the digest of its index. Its
 file must have the format of that version.
 
-A state that a node restores, at a start or from the leader, must match the reference bank (a simple model of the
-ledger) at that index.
+A state that a node restores, at a start or from the leader, must match the reference bank at that index.
 
 The two newest snapshots must be found again at every start, unless newer ones replaced them, or the fault `Rot` flipped
 bits. The index of the older of the two is the node's `covered_index`. The log in memory may drop only entries up to

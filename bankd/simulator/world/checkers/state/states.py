@@ -1,8 +1,6 @@
 """Check that all nodes have the same state at each index as the reference bank (S3, M1, M3, M8).
 
-The reference bank is a simple model of the ledger that applies the committed log. A *row* is a record of the bank's
-history. A hold is *due* if its expiry time has come, but no entry has expired it yet. The ids refer to
-docs/reference/guarantees.md and docs/reference/rules.md.
+The reference bank applies the committed log. The ids refer to docs/reference/guarantees.md and docs/reference/rules.md.
 
 The checker works at three levels:
 
