@@ -1,12 +1,12 @@
-"""Merge the requests of several calls into one, a *bundle*, and split its response (see `core/ledger/bundles.py`).
+"""Merge the requests of several calls into one, a bundle, and split its response (see `core/ledger/bundles.py`).
 
 Bundling spreads the fixed cost of a request over many small concurrent calls. `read_part` says whether a call can be
 bundled, `join_parts` builds the bundle, and the `*_answers` functions make the response to each call.
 
-protobuf parses two concatenated requests as one request with the rows of both. So batches of one transfer, and
-requests with one transaction, are joined without being decoded. But requests are untrusted, and no byte of one call may
-become part of another call's row. A batch stores its rows in *columns*, which are repeated fields such as `amounts`.
-The sequence of fields in a request is its *shape*. A request is joined only if
+protobuf parses two concatenated requests as one request with the rows of both. So batches of one transfer, and requests
+with one transaction, are joined without being decoded. But requests are untrusted, and no byte of one call may become
+part of another call's row. A batch stores its rows in columns, which are repeated fields such as `amounts`. The
+sequence of fields in a request is its *shape*. A request is joined only if
 
 - each of its fields has a length, and the last one ends where the request ends. Otherwise that field would swallow the
   beginning of the next request;

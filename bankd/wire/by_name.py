@@ -1,6 +1,6 @@
 """Convert between a value and a protobuf message whose fields have the same names as its attributes.
 
-A *value* is an instance of an attrs class. The annotation of an attribute and the descriptor of its field say how the
+The value is an instance of an attrs class. The annotation of an attribute and the descriptor of its field say how the
 attribute is converted:
 
 | attribute | field |

@@ -12,9 +12,8 @@ Clients, gateways and nodes take from a row all that they must know about a call
 
 The messages and the gRPC route of a call are those of the `rpc` in proto/ that has the same name as its `Method`.
 
-What a row does not allow is denied. A method without a row is refused to every role. A *tenant*, a caller that may read
-only accounts with certain prefixes, gets only the calls and the fields that a row lists for it, so a new field stays
-closed to tenants until it is listed.
+What a row does not allow is denied. A method without a row is refused to every role. A tenant gets only the calls and
+the fields that a row lists for it, so a new field stays closed to tenants until it is listed.
 
 docs/internals/development.md says how to add a read.
 """

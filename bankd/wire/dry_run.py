@@ -2,7 +2,7 @@
 
 A dry run evaluates writes without committing them. The writes and their responses use the codecs of real calls, which
 the callers of this module pass in. A long dry run takes several requests, so the node returns the simulated state, and
-the client sends it back with the next request. This module encodes these *carried* values. Because they come from a
+the client sends it back with the next request. This module encodes these carried values. Because they come from a
 client, it validates every property that the ledger relies on.
 
 The state is a map with one key for each account, history row, hold or account opening. A request lists in `keep` the

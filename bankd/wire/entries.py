@@ -10,8 +10,7 @@ not a command becomes `Unreadable`, on every node alike. Only a version that thi
 since the entry may be valid for a newer release. An entry is parsed with the schema of its own cluster version
 (`schemas`).
 
-The *cluster version* is the log format that all members have agreed to use (core/versions.py). `SealedBatch` is a
-second schema for the bytes of a CommandBatch, which leaves each command encoded.
+`SealedBatch` is a second schema for the bytes of a CommandBatch, which leaves each command encoded.
 """
 
 from collections.abc import Iterable, Mapping

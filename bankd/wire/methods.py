@@ -1,7 +1,7 @@
 """Number the calls of the framed protocol, and the features that a node announces. No number is ever reused.
 
-A frame's header has the `Method`, and a node's Hello has its `Feature` bits. Each `*_SINCE` constant is the *cluster
-version*, the agreed format of the log, that introduced a capability (core/versions.py).
+A frame's header has the `Method`, and a node's Hello has its `Feature` bits. Each `*_SINCE` constant is the cluster
+version that introduced a capability (core/versions.py).
 """
 
 from collections.abc import Mapping

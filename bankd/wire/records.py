@@ -1,8 +1,7 @@
 """Encode and decode the messages for what the ledger has recorded: rows of the history, holds and accounts.
 
-A *row* records one transfer, or one leg of a transaction, whether it was paid or refused. Its rarer fields, such as the
-memo, are in `TransferRecord.optional`, by the name of their column (core/columns.py). Nodes call the `*_message`
-functions, and clients the `decode_*` functions.
+A row's rarer fields, such as the memo, are in `TransferRecord.optional`, by the name of their column (core/columns.py).
+Nodes call the `*_message` functions, and clients the `decode_*` functions.
 """
 
 from collections.abc import Mapping

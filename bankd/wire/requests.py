@@ -8,8 +8,8 @@ Invariant: a Write's `command` is exactly what any release decodes from a log en
 replicas would diverge (S3 in docs/reference/guarantees.md). So the command is decoded from `raw`, and schemas.py
 rejects anything that releases could read differently.
 
-`versions.now` is the *cluster version*, the log format that the entry will have. `versions.newest` is the highest one
-that this release supports. A node calls `decode_request`, and `call_table.py` names the decoder of each method.
+`versions.now` is the cluster version that the entry will have. `versions.newest` is the highest one that this release
+supports. A node calls `decode_request`, and `call_table.py` names the decoder of each method.
 """
 
 from collections.abc import Callable, Mapping

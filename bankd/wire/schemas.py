@@ -1,6 +1,6 @@
 """Build the protobuf schema of log entries for each cluster version, and refuse fields that a version lacks.
 
-The *cluster version* is the log format that all members have agreed to use. It may be older than this release.
+The cluster version may be older than the newest one that this release supports.
 
 All nodes must decode an entry identically, whatever release they run (S3 in docs/reference/guarantees.md). Suppose that
 an entry of an old version has a newer text field that is not valid UTF-8. An old release ignores the field, and applies

@@ -1,9 +1,8 @@
 """Validate a GetTurnover query. The client does so before sending it, and the node again on arrival.
 
-A *turnover* report has the opening balance, debits, credits and closing balance of each account for a period (K51). A
-query may add accounts up in named *groups*. A group selects accounts by *patterns* (an id, or a prefix that ends with
-`*`) and by *wildcards* (such as `loan:*:principal`). *Splits* divide the period into parts, such as months, and the
-report then has each group's change in each part. The two ends of the period and the splits are its *boundaries*.
+core/ledger/reads/turnover.py explains the report (K51), with its groups and splits. A group selects accounts by
+patterns (an id, or a prefix that ends with `*`) and by wildcards (such as `loan:*:principal`). The two ends of the
+period and the splits are its *boundaries*.
 
 Each `_fault_of_*` function returns an error message, or "" if its input is valid.
 

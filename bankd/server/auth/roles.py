@@ -22,7 +22,7 @@ A teller or manager with *target prefixes* may pay, or hold money for, only the 
 them. Its own accounts are no exception. The limit also covers reversals, opening balances, extensions, captures with
 `beyond_hold`, and captures into an account that is not its own. A release moves no money, so it is exempt.
 
-A *tenant*, which is a caller with read, id or target prefixes, has further limits, which are in `tenants.py`.
+A tenant has further limits, which are in `tenants.py`.
 
 A refusal follows from the request and the caller's rights alone (K17): it does not tell whether an account exists.
 

@@ -1,23 +1,22 @@
 """Tenant isolation: check a tenant's requests, and filter the responses that it gets (K49, K50).
 
-A tenant is a caller that shares the bank with others, such as a shop that may see only the accounts that begin with
-"shop1:". Its rights have read, id or target prefixes. The rules here come on top of those of its role.
+A tenant's rights have read, id or target prefixes: a shop may see only the accounts that begin with "shop1:", for
+example. The rules here come on top of those of its role.
 
 If it has id prefixes, each id of its writes must begin with one of them. If it has target prefixes, the target of each
 of its payments and holds must begin with one of those.
 
-With read prefixes, it sees the accounts whose ids begin with one of them, and the holds and rows (recorded transfers
-and legs) that name such an account. The parameter `within` is always the tuple of these prefixes. It may write only
-rows that it sees. The call table and the constants below are allowlists. A call, a kind of leg, a field of a read or a
-kind of answer that they do not list is denied, and so is every monitoring page with data. So new features are denied by
-default.
+With read prefixes, it sees the accounts whose ids begin with one of them, and the holds and rows that name such an
+account. The parameter `within` is always the tuple of these prefixes. It may write only rows that it sees. The call
+table and the constants below are allowlists. A call, a kind of leg, a field of a read or a kind of answer that they do
+not list is denied, and so is every monitoring page with data. So new features are denied by default.
 
 A refusal by these rules depends only on the request and the rights, and never on the bank's data (K17). A read by id
 cannot be judged without its row, so it is not refused. If the row is another tenant's, the answer is "not found",
 exactly as for a row that does not exist.
 
 Two features could leak data indirectly. A leg with `up_to` moves only what its source has, and one with `to_ceiling`
-only what its target can take, so the amount reveals a balance. And an *id conflict*, where a write reuses an id with
+only what its target can take, so the amount reveals a balance. And an id conflict, where a write reuses an id with
 other content, lists the fields that differ in `differs`. By trying values, a tenant could work out another tenant's
 row.
 

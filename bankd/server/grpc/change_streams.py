@@ -1,7 +1,6 @@
 """Implement the streaming call WatchChanges by long-polling ListChanges.
 
-A *watch* is one such call. Each poll returns a page of changes, and the position in the change feed at which the next
-poll continues.
+Each poll of a watch returns a page of changes, and the position in the change feed at which the next poll continues.
 
 The next poll starts only when the previous page has been sent within the caller's flow-control window. So a slow caller
 delays no other caller: at most one page waits for it, and nodes store no state for it. With the position in a page, a

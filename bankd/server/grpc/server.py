@@ -1,8 +1,7 @@
 """Assemble the bank's gRPC server from its services and limits, for a gateway or a node.
 
 The server itself (server/http2) knows nothing about the bank. `make_server` gives it the bank's methods, health checks,
-reflection, and the errors to send when a limit is hit. Memory limits are counted in *shares*, each a fixed fraction of
-the process's memory. A connection is *untrusted* until it has shown a valid token, if tokens are required.
+reflection, and the errors to send when a limit is hit.
 """
 
 import logging

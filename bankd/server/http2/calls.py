@@ -8,7 +8,7 @@ The handler enforces the deadline of a unary call, because only it knows whether
 end here with DEADLINE_EXCEEDED, less than two seconds after their deadline.
 
 A call's `Standing` (rights.py) is HAS_RIGHTS if its token is valid or none is required, UNDECIDED while the token is
-being checked, and REFUSED if it is missing or invalid. In the last two cases the call is *untrusted*.
+being checked, and REFUSED if it is missing or invalid. In the last two cases the call is untrusted.
 
 Each open call is charged for the memory of its headers and its buffered request. Untrusted calls have a separate memory
 budget and tighter limits, so that they cannot crowd out authenticated ones.

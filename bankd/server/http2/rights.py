@@ -1,7 +1,7 @@
-"""Track whether a connection's callers are authenticated, so that *untrusted* ones cannot exhaust the server.
+"""Track whether a connection's callers are authenticated, so that untrusted ones cannot exhaust the server.
 
-A caller is untrusted until it shows a valid token, unless none is required. It may send only small requests, gets short
-timeouts, and shares a separate memory budget with other untrusted callers.
+An untrusted caller may send only small requests, gets short timeouts, and shares a separate memory budget with other
+untrusted callers.
 
 Authorization is up to the handlers. This module decides only which resources a call gets before any handler sees it. A
 proxy sends the calls of many callers on one connection, so each call is checked separately.

@@ -3,7 +3,7 @@
 This layer handles TLS, the write buffer, keepalive pings and the connection's timeouts. No method blocks.
 
 server.py calls `on_ready` for socket events, `flush` to send, and `check` once a second. Timeouts are counted in these
-checks, so a number of checks is about that many seconds. A connection is *untrusted* until one of its callers has
+checks, so a number of checks is about that many seconds. A connection is trusted once one of its callers has
 authenticated (rights.py).
 """
 

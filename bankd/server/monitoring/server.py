@@ -5,9 +5,8 @@ read. So the server throttles itself to about a tenth of the event loop's time:
 - It pauses after accepting each connection. Further ones wait in the listen backlog.
 - It renders one page at a time, in chunks if it is long, and then pauses for nine times as long as that took.
 
-A connection is *untrusted* until one of its requests has authenticated. At CONNECTIONS_MAX connections, a new one
-evicts the oldest untrusted connection, even an active one. If all are trusted, it evicts the one that has been idle the
-longest.
+A connection is trusted once one of its requests has authenticated. At CONNECTIONS_MAX connections, a new one evicts the
+oldest untrusted connection, even an active one. If all are trusted, it evicts the one that has been idle the longest.
 
 An untrusted connection also has a short life. Counted from when it was accepted:
 - Its first request must come within UNTRUSTED_S_MAX.

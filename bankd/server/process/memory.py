@@ -4,9 +4,9 @@ Several limits may apply, and the tightest one counts: the machine's available m
 cgroup and of all cgroups above it (a container, a systemd unit), and ulimit. The page cache counts as free,
 because the kernel reclaims it.
 
-The buffers of connections are limited in *shares*. One share is 1/32 of this memory, but from 8 to 256 MiB
-(`share_bytes`). Other modules enforce the limits, and the lists below are an overview. An *untrusted* caller has not
-shown a valid token or certificate. The limits of gRPC are fixed when the process starts.
+The buffers of connections are limited in shares. One share is 1/32 of this memory, but from 8 to 256 MiB
+(`share_bytes`). Other modules enforce the limits, and the lists below are an overview. The limits of gRPC are fixed
+when the process starts.
 
 At listen.address, the port for bankd's own protocol, where a Hello is the handshake message:
 - Handshakes get 1 share, and so do untrusted connections. Each handshake or connection counts as 256 KiB, and there are

@@ -3,7 +3,7 @@
 Each forwarded call is answered exactly once. It gets the leader's answer, or "outcome unknown" if the connection breaks
 or its deadline passes first. The node must not report a failure then, because the leader may have accepted the call.
 
-This module does no I/O. Its *driver*, a node's `PeerLink` or the simulator, sends the calls and delivers the answers.
+This module does no I/O. Its driver, a node's `PeerLink` or the simulator, sends the calls and delivers the answers.
 """
 
 from typing import Final, Generic, Protocol, TypeVar

@@ -1,9 +1,8 @@
 """Count the ticks of Raft's clock, and wake the node only for those that matter.
 
 Most ticks only increase a counter. Waking a sleeping process takes a hundred times as long as that, because the
-processor's caches have lost its code. So each *turn*, or iteration of the main loop (turns.py), first counts the ticks
-that have passed since the last one, and the timer wakes the node only for a tick at which something is due, such as a
-heartbeat or an election.
+processor's caches have lost its code. So each turn first counts the ticks that have passed since the last one, and the
+timer wakes the node only for a tick at which something is due, such as a heartbeat or an election.
 
 A process that was suspended counts the ticks up to the time when it should have woken, and drops the later ones. So it
 reads what the other nodes have sent before it decides that they have failed (tests/FAULTS.md, P02).

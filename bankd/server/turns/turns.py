@@ -1,4 +1,4 @@
-"""One iteration of a replica's main loop, called a *turn*, like one round of etcd's Ready loop.
+"""A turn: one iteration of a replica's main loop, like one round of etcd's Ready loop.
 
 A turn passes the elapsed ticks and the pending events to the replica, asks it once for its effects, and carries them
 out.

@@ -1,8 +1,7 @@
 """Encode and decode gossip messages, which are the bodies of frames.
 
-A message carries *claims*, each of which describes the state of one member. proto/gossip.proto keeps older names:
-`Letter` for GossipMessage, `Exchange` for PushPull, `beat` for heartbeat, `accuser` for suspected_by, and `identity`
-for directory_id.
+proto/gossip.proto keeps older names: `Letter` for GossipMessage, `Exchange` for PushPull, `beat` for heartbeat,
+`accuser` for suspected_by, and `identity` for directory_id.
 
 Decoding checks the form: names and addresses are valid, counters leave room to grow, lists are bounded and name each
 node once. Whether a claim is believed is decided in `core/gossip`.

@@ -1,8 +1,8 @@
 """Encode and decode the response of ReadBlocks, which returns accounts or history rows in the snapshot format.
 
-A response has a `StateHead` with the ledger's counts, and then *parts*. A part is one block of accounts, or a block
-with the indexes and times of log entries followed by a block of their transfers. Older rows, which the node has
-*spilled* from memory to a history file, are instead sent as they are stored, in the field `filed`.
+A response has a `StateHead` with the ledger's counts, and then parts. A part is one block of accounts, or a block with
+the indexes and times of log entries followed by a block of their transfers. Spilled rows are instead sent as the
+history file stores them, in the field `filed`.
 """
 
 from itertools import accumulate

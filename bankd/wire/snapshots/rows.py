@@ -1,8 +1,8 @@
 """Encode a frozen state of the ledger as the content of a snapshot, block by block, and decode it.
 
-A *block* has consecutive rows of one table, stored as columns. The tables are accounts, *requests* (the recorded
-outcomes of account openings), *entries* (the log index and time of each run of transfers), transfers and open holds.
-The first block is the `StateHead`. `SealedBlocks` is a schema that leaves each block encoded.
+A block has consecutive rows of one table, stored as columns. The tables are accounts, requests to open accounts,
+entries (the log index and time of each run of transfers), transfers and open holds. The first block is the `StateHead`.
+`SealedBlocks` is a schema that leaves each block encoded.
 
 Equal blocks give equal bytes, because fields are encoded in the order of their numbers, and no message has a map. This
 also relies on the protobuf runtime, whose encoding is stable but not promised between releases. Nodes that run

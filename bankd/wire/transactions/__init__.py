@@ -1,9 +1,9 @@
 """Encode and decode transactions and their outcomes, for nodes and for clients.
 
-A transaction is a list of *legs* that take effect together. Each leg has a kind, such as transfer or hold. Its optional
-fields are its *values*: a dict keyed by the names of the ledger's columns (`core.columns`). The protobuf fields have
-the same names, so most values are simply copied. Only labels and velocity limits are converted, because the ledger
-stores them *packed* into strings. Requests are not validated here: the ledger refuses what is invalid.
+Each leg has a kind, such as transfer or hold. Its optional fields are a dict, `values`, keyed by the names of the
+ledger's columns (`core.columns`). The protobuf fields have the same names, so most values are simply copied. Only
+labels and velocity limits are converted, because the ledger stores them *packed* into strings. Requests are not
+validated here: the ledger refuses what is invalid.
 
 The `Sealed*` messages are other schemas for the same bytes, which leave the nested messages encoded.
 """

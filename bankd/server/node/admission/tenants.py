@@ -1,7 +1,7 @@
 """Enforce tenant isolation on a node: apply server/auth/tenants.py to the calls of a caller with read prefixes.
 
-Such a caller, a *tenant*, may see only the accounts whose ids begin with one of its prefixes. The parameter `within` is
-the tuple of these prefixes. `authorize_read` restricts a request, and the `*_as_seen` functions redact a response.
+The parameter `within` is the tuple of the caller's read prefixes. `authorize_read` restricts a request, and the
+`*_as_seen` functions redact a response.
 
 The node that the caller is connected to does all of this. So it also filters what the leader answers to a forwarded
 write, and a leader needs to know nothing about tenants.

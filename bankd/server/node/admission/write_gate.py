@@ -1,10 +1,9 @@
 """Make the replica refuse writes when disk or memory is short, or when the bank was replaced, or is about to close.
 
-A bank is *replaced* when another copy, such as one restored from its backup, has taken over. Further writes here would
-be missing from that copy. The data directory of a replaced bank has a marker file, the "note"
-(storage/files/replaced_note.py). The node reads the note at startup. It reads the note again on request of the
-*shipper*, which uploads the log to the backup and may run in another process. The node answers that request only after
-the note has taken effect.
+A bank is replaced when another copy, such as one restored from its backup, has taken over. Further writes here would be
+missing from that copy. The data directory of a replaced bank has a marker file, the "note"
+(storage/files/replaced_note.py). The node reads the note at startup. It reads the note again on request of the shipper,
+which may run in another process. The node answers that request only after the note has taken effect.
 """
 
 import logging

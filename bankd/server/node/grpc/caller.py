@@ -1,7 +1,7 @@
 """Adapt one gRPC caller to a node `Session`: submit its calls, singly or in batches, and collect the responses.
 
-A *caller* is a token and a client host. `NodeCalls` (calls.py) keeps one `Caller` for its reads and one for its writes.
-The session applies the same permissions and limits as on a connection of bankd's own protocol.
+A caller here is identified by its token and its host. `NodeCalls` (calls.py) keeps one `Caller` for its reads and one
+for its writes. The session applies the same permissions and limits as on a connection of bankd's own protocol.
 """
 
 from collections.abc import Callable, Iterable, Sequence

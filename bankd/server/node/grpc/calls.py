@@ -11,8 +11,8 @@ Calls are batched in two independent ways:
 
 - A *group* is the writes of all callers that reach the node together (`WriteGroups`). While too many groups are in
   flight, new writes are *held* in a queue, and form the next group.
-- A *bundle* is one request into which the concurrent transfers, transactions or balance reads of one caller are merged
-  (tasks/bundles.py). Only the first attempt of a call is bundled.
+- The concurrent transfers, transactions or balance reads of one caller are merged into a bundle (tasks/bundles.py).
+  Only the first attempt of a call is bundled.
 
 A write is not retried while there is no leader. Once a leader exists, the waiting calls are retried in short time
 slices, and all other tasks of the node run between two slices. After a failure there may be thousands of calls, and the

@@ -1,9 +1,8 @@
 """Share the event loop fairly between callers, so that a flood of calls delays neither Raft nor other callers.
 
-The work for callers is done at once, as long as it takes no more than SLICE_S (a *slice*) in one *pass*, which is one
-round of reading all ready sockets (receiver.py). Further work waits in a queue. The queue serves the callers
-round-robin, however many connections each of them has. After each slice all other tasks of the node run: heartbeats,
-the messages of peers, and the ledger.
+The work for callers is done at once, as long as it takes no more than one slice of SLICE_S in one pass of the receiver.
+Further work waits in a queue. The queue serves the callers round-robin, however many connections each of them has.
+After each slice all other tasks of the node run: heartbeats, the messages of peers, and the ledger.
 
 Limits: a piece of work is never interrupted. Most take less than a millisecond, but a large batch takes many.
 """

@@ -17,7 +17,7 @@ Each kind has a limit of its own (bankd/server/process/descriptors.py), so that 
 Once a second, `close_dead` closes connections that do not read what is sent to them, peers that have stopped sending
 pings, and connections that have been idle for long.
 
-A *caller* is the name in a client's token or certificate, or else the host that it connects from.
+A client counts for the caller that its token or certificate names, or else for the host that it connects from.
 
 Three limits scale with the node's memory (`fit_memory`): the buffered bytes of all connections (buffers.py), the number
 of handshakes, and the number of untrusted clients.

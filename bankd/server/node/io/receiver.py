@@ -1,8 +1,8 @@
 """Receive from all connections of a node in one task.
 
 The task waits for all connections at once, reads what has arrived on each, and submits all of it to the replica's main
-loop together. So the calls of many connections share one *turn* (iteration) of that loop, one log entry and one write,
-and the answers on each connection leave in one send. Single writes may even share one request (tasks/bundles.py).
+loop together. So the calls of many connections share one turn of that loop, one log entry and one write, and the
+answers on each connection leave in one send. Single writes may even share one request (tasks/bundles.py).
 
 Other nodes are read immediately. So are clients, until a time slice of a few milliseconds is used up. The remaining
 clients queue to be read round-robin (fair_queue.py). Meanwhile their data waits in the kernel, which slows them down.

@@ -1,10 +1,8 @@
 """The rules for two processes that run as the same node: which one is refused, pauses or exits.
 
-These are pure functions. copies.py explains the problem, probes the network, and acts on the results. A `Start`
-identifies one run of a node by its directory id, boot count and nonce.
+These are pure functions. copies.py explains the problem, probes the network, and acts on the results.
 
-*Copies* are processes that were started from the same data directory's files, as after cloning a disk. Each process
-describes itself in its handshake message, a `Hello`. `ours` is this node's, and `theirs` is that of a connecting peer.
+`ours` is this node's `Hello`, and `theirs` is that of a connecting peer.
 """
 
 from bankd.types import Start

@@ -1,6 +1,6 @@
 """Decide when a link pings its peer, and when it closes because the peer no longer answers.
 
-A *link* is a node's outgoing connection to one peer (links.py). It calls `tick` as Raft's clock advances.
+The link (links.py) calls `tick` as Raft's clock advances.
 """
 
 from enum import Enum, auto

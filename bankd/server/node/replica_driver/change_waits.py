@@ -1,9 +1,9 @@
 """Long polling for the change feed: calls to ListChanges with `wait_ms`.
 
-Such a call, a *watch*, first runs like any other read. If its page is empty, the caller does not get it. Instead the
-call waits here, and is read again when an entry has changed its account, or when its time is over. So transfers between
-other accounts cost a watch no read and no answer. A change to its account that its filter excludes costs a read, but
-sends no answer.
+Such a call, as a watch makes it, first runs like any other read. If its page is empty, the caller does not get it.
+Instead the call waits here, and is read again when an entry has changed its account, or when its time is over. So
+transfers between other accounts cost a watch no read and no answer. A change to its account that its filter excludes
+costs a read, but sends no answer.
 
 The calls do not wait in the replica, because any call that waits there changes how it batches: a follower then applies
 entries one at a time, and a leader expects more writes. The node checks the calls here once per tick, so a watch of a

@@ -1,7 +1,7 @@
 """Decide which reads of history files the event loop makes itself, and which go to a thread.
 
-History files hold the old transfers that have left the memory. In each *turn* (iteration) of the main loop, the replica
-lists the reads that it needs as `Wanted` objects, and the node passes them to `InlineReads.take`.
+In each turn, the replica lists the reads that it needs as `Wanted` objects, and the node passes them to
+`InlineReads.take`.
 
 A thread costs more than a short read of cached files, because it competes with the loop for the GIL at each system
 call. But the loop does nothing else meanwhile, so such reads have limits. The replica sees no difference: it asks with

@@ -1,7 +1,6 @@
 """The node's main loop, which feeds events to the replica on trio.
 
-A *turn* passes the pending events to the replica, and carries out the resulting effects. server/turns/turns.py
-implements a turn, and this module decides when to take one.
+server/turns/turns.py implements a turn, and this module decides when to take one.
 
 A turn has no await, and whatever it hands on is queued without blocking, within a limit
 (docs/internals/architecture.md). One task takes the turns, and sleeps while there are no events.
@@ -11,7 +10,7 @@ While at most one call is waiting, there is nothing to batch, so `post_now` take
 saves one pass of the scheduler at every hop. In a single-node cluster, a sync within that turn commits the write.
 `post_now` then takes a second turn, which sends the response.
 
-While a leader gathers writes for its next entry, the receiver *defers* clients: it lets their calls pile up, and reads
+While a leader gathers writes for its next entry, the receiver defers clients: it lets their calls pile up, and reads
 them together (io/receiver.py). They are batched already, so `post_now` then takes the turn however many calls wait.
 
 A failed turn or write ends the node in one place, whichever task noticed it: the loop's task raises the error. A

@@ -1,8 +1,8 @@
 """Run background storage jobs (storage/replica/jobs.py), such as snapshots, on trio, with one task for each queue.
 
-A job is a generator. It yields a blocking call, which runs in a thread, or None to end a *slice* of CPU work, after
-which the task pauses. Both slices and pauses are short, because a commit passes the loops of the leader and its
-followers several times, and may meet a slice each time.
+A job is a generator. It yields a blocking call, which runs in a thread, or None to end a slice of CPU work, after which
+the task pauses. Both slices and pauses are short, because a commit passes the loops of the leader and its followers
+several times, and may meet a slice each time.
 
 A snapshot of a million transfers takes 2,400 slices of 0.2 ms. It keeps the loop busy for a tenth of the time, and
 lasts some seconds. Slices and pauses several times as long take the same share of the loop, but double the p99 latency

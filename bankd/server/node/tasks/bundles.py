@@ -1,9 +1,9 @@
-"""Batch small calls that arrive together into one request, a *bundle*, and split its response among them.
+"""Batch small calls that arrive together into one request, a bundle, and split its response among them.
 
-Both gRPC and bankd's own protocol use this module. `offer` holds a call until the receiver has read all ready sockets,
-which is one *pass*. Calls share a bundle if they have the same method, shape (roughly, which fields are set; see
-wire/bundles.py), caller, rights and deadline. A bundle enters the node through `Session.admit`, as one call does. Each
-of its calls counts towards the caller's limits.
+Both gRPC and bankd's own protocol use this module. `offer` holds a call until the receiver's pass ends. Calls share a
+bundle if they have the same method, shape (roughly, which fields are set; see wire/bundles.py), caller, rights and
+deadline. A bundle enters the node through `Session.admit`, as one call does. Each of its calls counts towards the
+caller's limits.
 
 If that admission refuses the bundle, nothing is counted or logged, and each call is submitted individually. So a call
 that is malformed, forbidden or over a limit gets its own refusal, counter and audit line, and the others get their

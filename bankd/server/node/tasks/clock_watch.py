@@ -3,9 +3,8 @@
 The replica compares the clocks (core/replica/clocks.py). This task only reports: to the node's log, and to the events
 of the dashboard.
 
-A `ClockVerdict` says whether this node's clock agrees with a majority of the voters. *The log's time* is the timestamp
-of the last Raft entry. It never goes back, so it stays ahead of the clocks after a leader has used a time in the
-future.
+A `ClockVerdict` says whether this node's clock agrees with a majority of the voters. The log's time is the timestamp of
+the last Raft entry. It never goes back, so it stays ahead of the clocks after a leader has used a time in the future.
 """
 
 import logging

@@ -1,8 +1,7 @@
 """Replace damaged history files with copies from other nodes, fetched over this node's links to them.
 
-History files are immutable, and hold the old transfers that have left the memory. Every node has the same files, and
-file names contain a hash of the content. So any node can send one, as a part of its newest snapshot. This node keeps
-its log and its vote meanwhile.
+Every node has the same files, and file names contain a hash of the content. So any node can send one, as a part of its
+newest snapshot. This node keeps its log and its vote meanwhile.
 """
 
 import logging

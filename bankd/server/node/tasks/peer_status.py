@@ -1,7 +1,7 @@
 """Ask the other nodes for their status, over this node's links to them.
 
-The dashboard uses this. A *link* is the outgoing connection to a peer. The requests go through `PeerLink.forward`, as
-if this node forwarded a client's call, so they need no connection or token of their own.
+The dashboard uses this. The requests go through `PeerLink.forward`, as if this node forwarded a client's call, so they
+need no connection or token of their own.
 """
 
 from typing import Final

@@ -2,8 +2,8 @@
 
 A call comes in as an `IncomingCall`, and its answer goes to the caller's `Replies`. So the same rights, limits, audit
 log, traces and counters apply to both protocols. `Session.take` refuses a call, forwards it to the leader, or queues it
-in the node's receiver, which submits the calls of all sessions to the loop together. A *bundle*, which is several calls
-batched into one request, takes the same way, as one call that counts several times in the limits (bundles.py).
+in the node's receiver, which submits the calls of all sessions to the loop together. A bundle takes the same way, as
+one call that counts several times in the limits (bundles.py).
 
 A request stays in the caller's own bytes until it is admitted, because these bytes go to the leader and into the log.
 The name of an authenticated caller goes beside them, as the origin of its write (wire/peers/origins.py).
