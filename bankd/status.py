@@ -1,8 +1,7 @@
 """Define the results of the calls for operators: the status of a node and its cluster, digests and snapshots.
 
-The *mesh* is the gossip network (SWIM) among the nodes. A node is *refilling* if it has lost acknowledged log entries,
-and waits for a leader to send them again. A *digest* is the ledger's running hash. The *cluster version* is the log
-format that all members have agreed to use. The type `Incarnation` is the random id of a data directory.
+The mesh is the gossip network among the nodes (core/gossip). The type `Incarnation` is the random id of a data
+directory.
 """
 
 from enum import StrEnum, unique

@@ -2,9 +2,6 @@
 
 Ids are plain strings and ints at run time (NewType), so the hot path pays nothing for their names.
 This module imports no higher layer. Codes such as K5 name rules in docs/reference/rules.md.
-
-A transaction consists of *legs*, which take effect together. The ledger's history records each transfer or leg as a
-*row*, even if it was refused. A *hold* reserves money until it is captured, released or expired.
 """
 
 from collections.abc import Callable

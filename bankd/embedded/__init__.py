@@ -5,8 +5,10 @@
 
 `open_bank` starts an ordinary node in a background thread (run.py), and returns an ordinary client of it. The two talk
 over a socket pair, although most blocking calls use a faster in-process queue (inbox.py). The API, the errors, the
-files and the durability are those of a single-node cluster. If several processes share the folder, one of them runs the
-node for all (shared.py).
+files and the durability are those of a single-node cluster. If several processes share the folder, one of them is the
+*host*: it holds the folder's lock, and runs the node for all (shared.py).
+
+backup.py and shipping.py use the terms of bankd/shipper.
 """
 
 import os

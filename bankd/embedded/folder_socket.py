@@ -1,7 +1,6 @@
 """The Unix socket in a shared folder: listen on it as the host, and connect to it as a client.
 
-When several processes open one folder with `shared=True`, the *host* is the process that holds the folder's lock and
-runs the node. The others call the node through this socket.
+When several processes open one folder with `shared=True`, they call the host's node through this socket.
 
 Only the holder of the folder's lock creates or deletes the socket. So a socket that the holder finds was left by a
 crash, and a client that is refused knows that no process takes calls there.

@@ -1,9 +1,8 @@
 """Host a shared folder in a process of its own: `bankd serve FOLDER --shared`.
 
-The *host* of a shared folder is the process that holds its lock and runs the node for all other processes. To become
-the host, the server *claims* the folder by locking the file SERVER (hosting.py). It then connects to the present host,
-which wakes up, notices the claim, and closes. The other processes wait until the server listens. When the server ends,
-one of them takes over again.
+To become the host, the server claims the folder by locking the file SERVER (hosting.py). It then connects to the
+present host, which wakes up, notices the claim, and closes. The other processes wait until the server listens. When the
+server ends, one of them takes over again.
 """
 
 import logging

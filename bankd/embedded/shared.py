@@ -1,9 +1,9 @@
 """Connect a client to the bank of a folder that several processes share, and host the bank if no process does.
 
-The *host* is the process that holds the folder's lock. It runs the node, and listens on a socket in the folder
-(folder_socket.py). The lock is the only election, and a takeover happens only when a call needs it. A client that needs
-a connection and finds no host tries to become the host (hosting.py). If it loses that race, its connection closes, and
-it tries again after its usual backoff. It retries its calls with the same idempotency keys, as after a leader change.
+The host listens on a socket in the folder (folder_socket.py). The folder's lock is the only election, and a takeover
+happens only when a call needs it. A client that needs a connection and finds no host tries to become the host
+(hosting.py). If it loses that race, its connection closes, and it tries again after its usual backoff. It retries its
+calls with the same idempotency keys, as after a leader change.
 
 A `Run` is one attempt of this process to host: a thread that competes for the lock, and then runs the node.
 

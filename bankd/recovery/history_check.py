@@ -1,11 +1,9 @@
 """Check the history files of a data directory.
 
-History files store the ledger's older rows, and each file name contains a hash of the content. The hash must match, and
-no id may occur twice in the whole history. The rows must also add up to the holds that the ledger has at the end of the
-log.
+The name of each history file contains a hash of its content. The hash must match, and no id may occur twice in the
+whole history. The rows must also add up to the holds that the ledger has at the end of the log.
 
-`bankd verify` runs these checks. `snapshot_check` reads the transfers in these files, and adds them up. Rows that have
-moved from memory into the files are called *spilled*. *Requests* are the recorded openings of accounts.
+`bankd verify` runs these checks. `snapshot_check` reads the transfers in these files, and adds them up.
 """
 
 from collections import Counter

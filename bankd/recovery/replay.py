@@ -1,7 +1,6 @@
 """Run the entries of a log through a ledger, as every node does, and check that the balances add up.
 
-`bankd verify` and `bankd force-new-cluster` do this with the files of a stopped node. The *digest* is the ledger's
-running hash, and a snapshot is *sound* if it has no damage.
+`bankd verify` and `bankd force-new-cluster` do this with the files of a stopped node.
 
 The replay begins where a node may begin: with an empty ledger if the log goes back to its first entry, or with the
 oldest sound snapshot that the log continues. Every later snapshot is compared with the state that the log gives at its

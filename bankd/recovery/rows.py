@@ -1,7 +1,6 @@
 """The content of a log's files as rows: one for each segment header, each record, and each damage.
 
-`bankd inspect wal` prints these rows. A *segment* is one file of the write-ahead log, and a *batch* is a group of
-records that were written together.
+`bankd inspect wal` prints these rows.
 
 This module does no I/O. A row describes its content twice: as JSON fields (`holds`, which is unrelated to the ledger's
 holds) and as a short summary (`text`). Rows show what the bytes say, whichever node wrote them. Bytes that cannot be

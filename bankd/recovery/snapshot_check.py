@@ -2,8 +2,7 @@
 
 For a damaged snapshot, the result has the offset of the damage, and the header if the header is intact.
 
-`bankd verify` and `bankd inspect` use this module. A snapshot lists *history files*, which hold the rows that the
-ledger has *spilled* from memory to disk. A *start* is the startup of a node with the checked directory.
+`bankd verify` and `bankd inspect` use this module. A "start" here is the startup of a node with the checked directory.
 """
 
 import weakref

@@ -4,8 +4,7 @@ This module calls the same decision function as a starting node (storage/replica
 in which startup fails because of an unusable file: META is damaged, a file is unreadable, or a file belongs
 to another node or cluster. A directory that is marked as a copy does not start either.
 
-A node replaces a damaged log with an empty one only if it still knows its term and vote. The node is then *refilling*:
-it does not vote until a leader has sent it all data again.
+A node replaces a damaged log with an empty one only if it still knows its term and vote. The node is then refilling.
 
 A damaged newest snapshot loses nothing, as long as the node can start from the log and an older snapshot, or from the
 log alone. If the node took the damaged snapshot itself, its log has the same entries. If a leader sent it, the node

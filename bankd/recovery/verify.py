@@ -4,9 +4,9 @@ A shared lock on the directory keeps nodes from changing it meanwhile. The repor
 checked: temporary files, which a starting node never reads; old files, which a node has replaced; and unknown files,
 which the report's last line counts.
 
-META, which has the node's identity, is read first. The snapshots follow, row by row, with the *history files* that hold
-their older rows. Then the log is checked, and replayed from the oldest snapshot that it continues. The other small
-files come last. The report also predicts what a node would do if it started here (start_forecast.py).
+META, which has the node's identity, is read first. The snapshots follow, row by row, with their history files. Then the
+log is checked, and replayed from the oldest snapshot that it continues. The other small files come last. The report
+also predicts what a node would do if it started here (start_forecast.py).
 """
 
 import json

@@ -1,5 +1,8 @@
 """In-memory banks for testing applications that use the client (docs/guide/testing.md).
 
+A *faulty* bank or fixture lets the test inject faults, such as a lost response or a killed leader, into its calls
+(faults.py). The *world* is the simulated cluster behind it (in_process/world.py).
+
 pytest imports this at every start, so the names below are loaded only when they are asked for.
 """
 

@@ -5,7 +5,7 @@ a test needs no timing of its own, and can look at the bank right after the call
 
 There are two sources of faults. A *named* fault, such as `lose_answer`, has a method of `FaultPlan` and a known
 outcome. `at_random` also draws from `FaultSequence`, which has general faults such as partitions and power losses. The
-*world* is the simulated cluster, which runs in its own thread (stepper.py).
+world runs in its own thread (stepper.py).
 """
 
 from collections import deque

@@ -1,7 +1,6 @@
 """Start the in-memory bank of one test, create its clients, and shut it down. This needs no test framework.
 
-The public `open_*_bank` functions and the pytest fixtures (setup.py) both use `Session`. A *faulty* bank lets the test
-inject faults, such as a lost response or a killed leader, into its calls (faults.py).
+The public `open_*_bank` functions and the pytest fixtures (setup.py) both use `Session`.
 """
 
 import os

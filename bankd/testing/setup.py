@@ -1,7 +1,6 @@
 """Adapt a `Session` (the in-memory bank of one test) to pytest, for the fixtures in plugin.py.
 
-This passes on the arguments of `@pytest.mark.bank`, and turns usage errors into test failures without a traceback. A
-*faulty* fixture lets the test inject faults into its calls.
+This passes on the arguments of `@pytest.mark.bank`, and turns usage errors into test failures without a traceback.
 """
 
 import os

@@ -1,4 +1,4 @@
-"""Parse a date or a timestamp that a user has typed. A *moment* is a timestamp, as opposed to a whole day.
+"""Parse a date or a timestamp that a user has typed. Here a moment is a timestamp, not a whole day.
 
 Only the forms of ISO 8601 are read. `datetime.fromisoformat` alone would guess: it takes any character between day and
 time, reads 12.30 as 0.3 seconds after noon, and drops the nanoseconds that bankctl itself prints.

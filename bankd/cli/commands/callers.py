@@ -1,7 +1,6 @@
 """`bankd cert` and `bankd token`: who may connect, and what they may do.
 
-This module declares and checks the flags. provision/certificates.py and provision/tokens.py do the work. A *caller* is
-a named client of the cluster with a role. It authenticates with a token or with a client certificate.
+This module declares and checks the flags. provision/certificates.py and provision/tokens.py do the work.
 """
 
 import argparse

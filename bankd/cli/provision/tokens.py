@@ -3,8 +3,8 @@
 The command edits the file that `auth.tokens` names (bankd/server/auth/callers.py). Every node needs a copy, and reloads
 it when it changes. Comments and callers that were written by hand are preserved.
 
-A *caller* is a named client with a role, and is one TOML table in that file. The file has only the hash of each token.
-To preserve comments, the command edits the text with regular expressions, and then parses the result to check it.
+Each caller is one TOML table in that file. The file has only the hash of each token. To preserve comments, the command
+edits the text with regular expressions, and then parses the result to check it.
 """
 
 import json

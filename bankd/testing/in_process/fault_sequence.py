@@ -2,7 +2,7 @@
 
 A seeded random `Stream` chooses each kind, victim and duration. Probabilities are in parts per million.
 
-Each *kind* of fault is a private method here, which usually starts the fault, waits, and ends it. The names of these
+Each kind of fault is a private method here, which usually starts the fault, waits, and ends it. The names of these
 methods appear in traces and in the fault log of `FaultPlan`. "c1" and "c2" are the hosts of clients.
 """
 

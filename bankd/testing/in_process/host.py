@@ -3,9 +3,9 @@
 The process runs `serve`, the main function of a real node, in an `Environment` with a simulated network and a simulated
 disk.
 
-The *world* (world.py) is the whole simulation. Killing a process does not cancel its tasks, because that would run
-their cleanup code. The scheduler just stops running them (scheduler.py), and they unwind only when the world ends. So
-the code here checks `process is self.process`, to keep an old process from changing the state of its successor.
+Killing a process does not cancel its tasks, because that would run their cleanup code. The scheduler just stops running
+them (scheduler.py), and they unwind only when the world ends. So the code here checks `process is self.process`, to
+keep an old process from changing the state of its successor.
 """
 
 from collections.abc import Awaitable, Callable

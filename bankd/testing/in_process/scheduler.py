@@ -1,4 +1,4 @@
-"""Make trio's task order depend only on a seed, and simulate stopped processes, for a simulated cluster (a *world*).
+"""Make trio's task order depend only on a seed, and simulate stopped processes, for a simulated cluster.
 
 trio shuffles the tasks of each pass of its scheduler. In its deterministic mode, it first sorts them by age, and then
 calls `shuffle` on its random generator. `Scheduler` replaces that generator with a seeded stream, so the same seed
