@@ -17,7 +17,7 @@ known, and a replay finds every answer that is wrong in that order.
 in which one bank gives these answers? A write without an answer took effect at any time after its call, or never. The
 steps, from cheap to thorough:
 
-    calls.py         split the calls into parts that share no account and no id
+    calls.py         split the calls into components that share no account and no id
     bank.py          a bank that answers one command after the other
     effects.py       what all answers about an id say together: its outcome, and when it was decided
     proposal.py      propose an order, and accept it only if `bank.py` gives every answer in it:
@@ -29,7 +29,7 @@ steps, from cheap to thorough:
 The search is faster for a bank than for a register. A register's value shows only the last write. A balance is the sum
 of all earlier writes, and few sets of writes add up to it.
 
-That holds for plain transfers only. In both checkers, the parts of a history that have transactions or holds take
+That holds for plain transfers only. In both checkers, the components of a history that have transactions or holds take
 the steps in `legs/`, with the rules of the reference bank (`simulator/reference`).
 
 The checkers share no rule with `bankd.core.ledger`, so that they do not repeat its mistakes. Each checker also has its
@@ -38,7 +38,7 @@ own rules for plain transfers. The two share code only for transactions, and for
 
 These terms recur:
 
-- A *part* is a group of calls that shares no account and no id with the rest of the history (`calls.py`).
+- A *component* is a group of calls that shares no account and no id with the rest of the history (`calls.py`).
 - A *finding* is a violation: an answer that no correct bank could have given.
 - A *decision* is a command with its answer (`decisions.py`).
 - An *unknown write* is a write that got no answer. A *hypothesis* is a set of unknown writes that are assumed to have

@@ -1,6 +1,6 @@
 """Search all orders of calls that real time allows, up to a bound on the work.
 
-The search works on one part of a history.
+The search works on one component of a history.
 
 `AllOrders` visits the returns in the order of time. A *state* is a bank, and the set of calls in progress that the bank
 has already run. To *pass* a return, the bank must have run the returning call and given its recorded answer. If it has
@@ -9,7 +9,7 @@ fails, the search backtracks to an earlier return. It never enters a state twice
 
 These rules prune the search without missing an order:
 - At a return, the search tries only the calls in progress that share an account or an id with the returning call,
-  directly or through other such calls (`Part.related`). The rest can run later.
+  directly or through other such calls (`Component.related`). The rest can run later.
 - A call that changes nothing, and gets its recorded answer in the current state, runs at once.
 - With plain transfers, the bank depends only on which calls have run and on their answers. So a state is identified by
   the numbers of these calls, and by the answers guessed for calls of unknown outcome. With transactions, the bank also
@@ -26,7 +26,7 @@ from collections.abc import Iterator, Sequence
 import attrs
 
 from bankd.simulator.history.bank import Answer, Bank
-from bankd.simulator.history.calls import HistoryCall, Part, agrees
+from bankd.simulator.history.calls import Component, HistoryCall, agrees
 from bankd.simulator.history.legs.bank import FullBank
 from bankd.simulator.history.real_time import NEVER
 
@@ -54,16 +54,16 @@ class WorkExhausted(Exception):
 
 @attrs.define(eq=False)
 class AllOrders:
-    """A depth-first search for a linearization of one part."""
+    """A depth-first search for a linearization of one component."""
 
-    part: Part
+    component: Component
     work_left: int  # how many more calls the search may run
     work_earned: int = 0  # added to `work_left` whenever the search reaches a new return
     # the states that were entered, by the number of returns passed
     _entered: list[list[State]] = attrs.field(factory=list)
-    farthest: int = -1  # the index in `part.returns` of the latest return that the search has reached; -1 at first
+    farthest: int = -1  # the index in `component.returns` of the latest return that the search has reached; -1 at first
     # The state before the return `farthest`, or the final state if an order was found.
-    last: State = attrs.Factory(lambda own: State(own.part.bank()), takes_self=True)
+    last: State = attrs.Factory(lambda own: State(own.component.bank()), takes_self=True)
     _calls: dict[int, HistoryCall] = attrs.field(factory=dict)
 
     def has_right_order(self) -> bool:
@@ -80,14 +80,14 @@ class AllOrders:
 
     def _latest_ns(self) -> int:
         """Return the latest time that the log can have had at the first return that no order has passed."""
-        return self.part.times.latest_at_return(self.part.returns[self.farthest].return_ns or 0)
+        return self.component.times.latest_at_return(self.component.returns[self.farthest].return_ns or 0)
 
     def _passes_all(self) -> bool:
         """Search depth-first for a way to pass all returns, and return whether there is one."""
-        returns = self.part.returns
+        returns = self.component.returns
         if not returns:
             return True
-        self._calls = {call.number: call for call in self.part.calls}
+        self._calls = {call.number: call for call in self.component.calls}
         # `stack[n]` yields the states that have passed return n, so `len(stack)` is the index of the next return.
         stack = [self._states_after(0, self.last)]
         self._entered = [[] for _ in returns]
@@ -109,14 +109,14 @@ class AllOrders:
         This is a breadth-first search over the other calls in progress. So the states that have run the fewest calls
         come first.
         """
-        call = self.part.returns[return_index]
+        call = self.component.returns[return_index]
         if return_index > self.farthest:
             self.farthest, self.last = return_index, state
             self.work_left += self.work_earned
         if call.number in state.ordered:
             yield self._without(call, state)
             return
-        in_progress = self.part.related(return_index)
+        in_progress = self.component.related(return_index)
         tried = {state.identity}
         queue = deque([state])
         while queue:

@@ -1,15 +1,15 @@
-"""Turn the records of a history into calls, and split them into independent parts for the search.
+"""Turn the records of a history into calls, and split them into independent components for the search.
 
-Calls in different parts cannot affect each other, so each part is searched for a linearization on its own. A call's
-*names* are the things that it touches, such as accounts and ids.
+Calls in different components cannot affect each other, so each component is searched for a linearization on its own. A
+call's *names* are the things that it touches, such as accounts and ids.
 
 The search runs the calls on a *model bank*: `Bank` for plain transfers, or `FullBank` for all rules. A model bank
 answers a batch with one `Fact` for each row, and any other write with a tuple of one `Fact`. `FullBank` may give the
 more detailed subclass `Outcome`. `agrees` compares such an `answer` with the `result` that the history has recorded.
 
-Calls belong to one part if they share an account, an id or a currency code. So do all calls that close a period or have
-a value date. Every opening is paid from the account `@opening`, which would join nearly all parts. So that account
-counts as shared only if a client reads its balance, or if the openings could bring it to its limit.
+Calls belong to one component if they share an account, an id or a currency code. So do all calls that close a period or
+have a value date. Every opening is paid from the account `@opening`, which would join nearly all components. So that
+account counts as shared only if a client reads its balance, or if the openings could bring it to its limit.
 """
 
 from collections import Counter, defaultdict
@@ -106,7 +106,7 @@ class HistoryCall:
 
 
 @attrs.define(eq=False)
-class Part:
+class Component:
     """Calls that share accounts or ids, directly or through other calls, in the order of their times."""
 
     calls: list[HistoryCall]
@@ -161,7 +161,7 @@ class Part:
 
 
 def is_plain(call: HistoryCall | Record) -> bool:
-    """Whether a call shows no transaction, currency, reversal or hold. A part of such calls needs only a `Bank`."""
+    """Whether a call shows no transaction, currency, reversal or hold. Such calls need only a `Bank`."""
     operation, result = call.operation, call.result
     if type(result) is BalanceFound:
         return not (result.held or result.incoming)
@@ -170,8 +170,8 @@ def is_plain(call: HistoryCall | Record) -> bool:
     return type(operation) is not Transact
 
 
-def parts_of(records: Sequence[Record], *, all_reads: bool = False) -> tuple[list[Part], int]:
-    """Return the parts of a history, and the number of records that are in none.
+def components_of(records: Sequence[Record], *, all_reads: bool = False) -> tuple[list[Component], int]:
+    """Return the components of a history, and the number of records that are in none.
 
     Refused calls and reads without an answer are left out. Unless `all_reads` is set, so are reads whose mode allows a
     stale answer.
@@ -184,12 +184,15 @@ def parts_of(records: Sequence[Record], *, all_reads: bool = False) -> tuple[lis
         calls = [attrs.evolve(call, names=call.names - shared) for call in calls]
     calls = sorted(_asked_again(calls), key=lambda call: (call.call_ns, call.number))
     times = Times.of(records)
-    parts = [Part([calls[number] for number in part], times) for part in connected([call.names for call in calls])]
-    return parts, len(records) - len(calls)
+    components = [
+        Component([calls[number] for number in component], times)
+        for component in connected([call.names for call in calls])
+    ]
+    return components, len(records) - len(calls)
 
 
 def _call(number: int, record: Record, all_reads: bool) -> HistoryCall | None:
-    """Convert a record, without the malformed rows of a batch. Return None if `parts_of` leaves the record out."""
+    """Convert a record, without the malformed rows of a batch. Return None if `components_of` leaves the record out."""
     operation, result = record.operation, record.result
     if isinstance(result, Refused):
         return None
@@ -300,24 +303,24 @@ def _asked_again(calls: Iterable[HistoryCall]) -> list[HistoryCall]:
 
 def connected(names: Iterable[Collection[object]]) -> list[list[int]]:
     """Group the positions of items that share a name, directly or through others. This is a union-find by size."""
-    parts: dict[object, list[int]] = {}  # the part of each name; names of one part share the list
-    names_of: dict[int, set[object]] = {}  # the names of each part, by the part's id()
+    components: dict[object, list[int]] = {}  # the component of each name; names of one component share the list
+    names_of: dict[int, set[object]] = {}  # the names of each component, by the component's id()
     for call_number, item_names in enumerate(names):
-        touched_by_id = {id(parts[name]): parts[name] for name in item_names if name in parts}
-        # Merge all parts that this item touches into the largest of them.
+        touched_by_id = {id(components[name]): components[name] for name in item_names if name in components}
+        # Merge all components that this item touches into the largest of them.
         touched = sorted(touched_by_id.values(), key=len)
-        part = touched.pop() if touched else []
-        known = names_of.setdefault(id(part), set())
+        component = touched.pop() if touched else []
+        known = names_of.setdefault(id(component), set())
         for smaller in touched:
-            part += smaller
+            component += smaller
             joined = names_of.pop(id(smaller))
             known |= joined
-            parts.update(dict.fromkeys(joined, part))
-        part.append(call_number)
+            components.update(dict.fromkeys(joined, component))
+        component.append(call_number)
         known.update(item_names)
-        parts.update(dict.fromkeys(item_names, part))
-    distinct_parts = {id(part): part for part in parts.values()}
-    return [sorted(part) for part in distinct_parts.values()]
+        components.update(dict.fromkeys(item_names, component))
+    distinct_components = {id(component): component for component in components.values()}
+    return [sorted(component) for component in distinct_components.values()]
 
 
 def agrees(operation: Operation, result: Result, answer: Answer) -> bool:

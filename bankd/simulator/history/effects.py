@@ -1,4 +1,4 @@
-"""Combine the answers of related calls (a `calls.Part`), to find out what each call did and when.
+"""Combine the answers of related calls (a `calls.Component`), to find out what each call did and when.
 
 The result is a list of `Effect`s, which the history checkers then try to put in order. Every call is reduced to rows
 like those of a batch of transfers. An opening is a row that pays from the system account `@opening`. A read of a
@@ -17,7 +17,7 @@ from typing import Final
 import attrs
 
 from bankd.simulator.history.bank import ACCOUNT_EXISTED, OPENED, Asked
-from bankd.simulator.history.calls import HistoryCall, Part
+from bankd.simulator.history.calls import Component, HistoryCall
 from bankd.simulator.history.real_time import NEVER
 from bankd.simulator.history.records import (
     Balance,
@@ -130,21 +130,21 @@ class IdAnswers:
         self.index = index or self.index
 
 
-def effects_of(part: Part) -> list[Effect]:
-    """Derive what each call of a part must have done. Raises Contradiction.
+def effects_of(component: Component) -> list[Effect]:
+    """Derive what each call of a component must have done. Raises Contradiction.
 
     1. For each id, note which calls have sent it, and merge all answers that mention it.
     2. Attribute each id to the first call that sent it with the recorded fields. If no answer gives these fields, the
        first sender of each variant may have decided the id.
     3. Make one effect for each read of a balance, and one for each call to which ids were attributed.
     """
-    _check_accounts(part)
+    _check_accounts(component)
     ids: dict[Key, IdAnswers] = {}
-    for call in part.calls:
+    for call in component.calls:
         for row_number, key, asked in asked_by(call):
             known = ids.setdefault(key, IdAnswers())
             known.senders.setdefault(asked, (call, row_number))  # The calls are sorted, so this keeps the earliest.
-    for call in part.calls:
+    for call in component.calls:
         _add_answers(call, ids)
     # By the number of a call: the row number, the id and the outcome of each row that it may have decided.
     rows: dict[int, list[tuple[int, Key, DecidedRow]]] = {}
@@ -160,7 +160,7 @@ def effects_of(part: Part) -> list[Effect]:
                     continue
             rows.setdefault(call.number, []).append((row_number, key, (*asked, status, known.available)))
     effects: list[Effect] = []
-    for call in part.calls:
+    for call in component.calls:
         if isinstance(call.operation, Balance):
             effects.append(_read_effect(len(effects), call, call.operation.account))
         elif call.number in rows:
@@ -168,13 +168,13 @@ def effects_of(part: Part) -> list[Effect]:
     return effects
 
 
-def _check_accounts(part: Part) -> None:
+def _check_accounts(component: Component) -> None:
     """Raise Contradiction if a read does not find an account that an earlier answer has shown to exist."""
     open_by: dict[AccountId, HistoryCall] = {}
-    for call in part.returns:  # Keep the earliest answer that shows each account.
+    for call in component.returns:  # Keep the earliest answer that shows each account.
         for account in _shown_open(call):
             open_by.setdefault(account, call)
-    for call in part.returns:
+    for call in component.returns:
         if isinstance(call.operation, Balance) and isinstance(call.result, NotFound):
             earlier = open_by.get(call.operation.account)
             if earlier is not None and (earlier.return_ns or 0) < call.call_ns:

@@ -26,7 +26,8 @@ from bankd.types import OPENING_ACCOUNT, AccountId
 LOOKS_MAX: Final = 50_000  # The search for one entry's order tests this many decisions, in some tens of milliseconds.
 EXTENSIONS_MAX: Final = 1_000  # A search that also inserts unknown writes tries to extend a hypothesis this often.
 
-# `independent_parts` gives this key to every decision on an account with unknown writes, so that they stay together.
+# `independent_components` gives this key to every decision on an account with unknown writes, so that they stay
+# together.
 UNKNOWN: Final = None
 
 # Positions in a `Decision`, which is a tuple that begins with its source and its target.
@@ -215,18 +216,18 @@ def _view_after(group: Sequence[Decision], placed: int, balance_of: BalanceOf) -
     return balance_after
 
 
-def independent_parts(group: Sequence[Decision], hypotheses: Hypotheses) -> list[list[Decision]]:
-    """Split the decisions into parts that share no account and no record, and that no unknown write can connect."""
+def independent_components(group: Sequence[Decision], hypotheses: Hypotheses) -> list[list[Decision]]:
+    """Split the decisions into components that no account, no record and no unknown write can connect."""
     key_sets = [_connecting_keys(decision, hypotheses) for decision in group]
     if OPENING_LIMIT_EXCEEDED not in [decision[_STATUS] for decision in group]:
         # `@opening` pays every opening balance, so it would connect all openings. But its balance matters only if an
         # opening was refused because that balance had reached its limit.
         key_sets = [keys - {OPENING_ACCOUNT} for keys in key_sets]
-    return [[group[position] for position in part] for part in connected(key_sets)]
+    return [[group[position] for position in component] for component in connected(key_sets)]
 
 
 def _connecting_keys(decision: Decision, hypotheses: Hypotheses) -> set[object]:
-    """Return the keys that connect a decision with others. Decisions that share a key belong to one part."""
+    """Return the keys that connect a decision with others. Decisions that share a key belong to one component."""
     source, target, _, _, _, record, _ = decision
     unknown = {UNKNOWN} if hypotheses.touches(source) or hypotheses.touches(target) else set()
     return {source, target, record} | unknown

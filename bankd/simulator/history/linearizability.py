@@ -5,7 +5,7 @@ their times and answers. Its *work* budget counts the calls that it runs on a mo
 
 The order must keep that of real time: what returned before something else was called comes first. A write of unknown
 outcome has no return: it took effect at any time after its call, or never. No verdict depends on a log index.
-The history is split into independent parts (`calls`). Each part goes through up to three steps:
+The history is split into independent components (`calls`). Each component goes through up to three steps:
 
 1. `all_orders` with little work: enough for histories with few concurrent calls.
 2. Answers that exclude each other are a violation (`effects`). Otherwise an order is proposed and replayed
@@ -30,7 +30,7 @@ from typing import Final
 import attrs
 
 from bankd.simulator.history.all_orders import AllOrders, WorkExhausted
-from bankd.simulator.history.calls import HistoryCall, Part, parts_of
+from bankd.simulator.history.calls import Component, HistoryCall, components_of
 from bankd.simulator.history.effects import Contradiction
 from bankd.simulator.history.json_lines import operation_text, result_text
 from bankd.simulator.history.legs.log_order import proposed_order
@@ -38,7 +38,7 @@ from bankd.simulator.history.proposal import gives_the_answers, has_order
 from bankd.simulator.history.records import Record
 from bankd.types import AccountId
 
-WORK_MAX: Final = 1_000_000  # The search may run this many operations in one part. Each takes about 10 us.
+WORK_MAX: Final = 1_000_000  # The search may run this many operations in one component. Each takes about 10 us.
 EASY_WORK: Final = 500  # the initial budget of step 1
 EASY_WORK_EACH: Final = 6  # added to that budget for each return; with five clients, a return needs 2 to 4
 
@@ -66,12 +66,12 @@ class Searched:
 
 
 def search(records: Sequence[Record], *, work_max: int = WORK_MAX) -> Searched:
-    """Search for a linearization of a history. The verdict is UNDECIDED if `work_max` is not enough for a part."""
-    parts, passed_over = parts_of(records)
+    """Search for a linearization of a history. The verdict is UNDECIDED if `work_max` is not enough for a component."""
+    components, passed_over = components_of(records)
     undecided = False
-    for part in parts:
+    for component in components:
         try:
-            wrong = _violation_in(part, work_max)
+            wrong = _violation_in(component, work_max)
         except WorkExhausted:
             undecided = True
             continue
@@ -81,37 +81,37 @@ def search(records: Sequence[Record], *, work_max: int = WORK_MAX) -> Searched:
     return Searched(Verdict.UNDECIDED if undecided else Verdict.LINEARIZABLE, passed_over=passed_over)
 
 
-def _violation_in(part: Part, work_max: int) -> Explanation | None:
-    """Explain why this part has no linearization, or return None if it has one. Raises WorkExhausted.
+def _violation_in(component: Component, work_max: int) -> Explanation | None:
+    """Explain why this component has no linearization, or return None if it has one. Raises WorkExhausted.
 
     This runs the three steps of the module's docstring. Step 1 is skipped if `work_max` is at most EASY_WORK.
     """
     if work_max > EASY_WORK:
-        orders = AllOrders(part, work_left=EASY_WORK, work_earned=EASY_WORK_EACH)
+        orders = AllOrders(component, work_left=EASY_WORK, work_earned=EASY_WORK_EACH)
         with suppress(WorkExhausted):
             return None if orders.has_right_order() else explained(orders)
     try:
-        if _proposal_succeeds(part, work_max // 2):
+        if _proposal_succeeds(component, work_max // 2):
             return None
     except Contradiction as contradiction:
         return contradicted(contradiction)
-    orders = AllOrders(part, work_max)
+    orders = AllOrders(component, work_max)
     return None if orders.has_right_order() else explained(orders)
 
 
-def _proposal_succeeds(part: Part, work_max: int) -> bool:
+def _proposal_succeeds(component: Component, work_max: int) -> bool:
     """Do step 2, and return whether the proposed order gives the recorded answers. Raises Contradiction."""
-    if part.is_plain:  # It has no transactions, holds, currencies or reversals, so balances alone decide.
-        return has_order(part, work_max)
-    return gives_the_answers(proposed_order(part, work_max // 4), part)
+    if component.is_plain:  # It has no transactions, holds, currencies or reversals, so balances alone decide.
+        return has_order(component, work_max)
+    return gives_the_answers(proposed_order(component, work_max // 4), component)
 
 
 def explained(orders: AllOrders) -> Explanation:
     """Describe the return at which every order fails, and the calls that were in progress then."""
-    part = orders.part
+    component = orders.component
     ordered = orders.last.ordered
-    returning = part.returns[orders.farthest]
-    in_progress = part.related(orders.farthest)
+    returning = component.returns[orders.farthest]
+    in_progress = component.related(orders.farthest)
     accounts = sorted({id_ for call in in_progress for kind, id_ in call.names if kind == "account"})
     began = min(call.call_ns for call in in_progress)
     lines = [f"no order of these gives record {returning.number} its answer (times from {began} ns)"]

@@ -1,4 +1,4 @@
-"""Guess an order for related calls (a `calls.Part`), and accept it only if a replay gives every recorded answer.
+"""Guess an order for related calls (a `calls.Component`), and accept it only if a replay gives every recorded answer.
 
 This is the fast path of the linearizability checker (`linearizability.py`) for plain transfers. Three modules build the
 guess:
@@ -18,7 +18,7 @@ from typing import Final
 
 import attrs
 
-from bankd.simulator.history.calls import HistoryCall, Part, agrees
+from bankd.simulator.history.calls import Component, HistoryCall, agrees
 from bankd.simulator.history.effects import Contradiction, Effect, Key, asked_by, effects_of
 from bankd.simulator.history.ordering import Order, Ordering
 from bankd.simulator.history.readings import UNEXPLAINED, explained
@@ -29,12 +29,12 @@ GUESSES_MAX: Final = 10
 GUESS_STEPS: Final = 200  # One try of a guess counts as this many steps of the budget.
 
 
-def has_order(part: Part, steps_max: int) -> bool:
+def has_order(component: Component, steps_max: int) -> bool:
     """Return whether a linearization was found. False does not prove that there is none.
 
     Raises Contradiction if the answers exclude each other, and so break a promise of docs/reference/guarantees.md.
     """
-    effects = effects_of(part)
+    effects = effects_of(component)
     for effect, possible in explained(effects):
         if possible is False:  # No set of writes adds up to the balance that was read. None means undecided.
             raise Contradiction("R1", UNEXPLAINED, effect.call)
@@ -45,7 +45,7 @@ def has_order(part: Part, steps_max: int) -> bool:
         for tries, loss_model in product((few_tries, all_tries), (OUTAGES, SINGLE)):
             for guess in islice(unknown.guesses(tries, loss_model), GUESSES_MAX):
                 order = Ordering.of(guess, steps_max // GUESSES_MAX).search()
-                if order is not None and gives_the_answers(_all_calls(part, order), part):
+                if order is not None and gives_the_answers(_all_calls(component, order), component):
                     return True
     return False
 
@@ -57,9 +57,9 @@ def _with_and_without_indexes(effects: list[Effect]) -> Iterator[list[Effect]]:
     yield [attrs.evolve(effect, index=None) for effect in effects]
 
 
-def gives_the_answers(order: Sequence[HistoryCall], part: Part) -> bool:
+def gives_the_answers(order: Sequence[HistoryCall], component: Component) -> bool:
     """Whether this order respects real time, has every answered call, and gives each its recorded answer."""
-    bank = part.bank()
+    bank = component.bank()
     latest_call_ns = order[0].call_ns if order else 0
     for call in order:
         latest_call_ns = max(latest_call_ns, call.call_ns)
@@ -69,10 +69,10 @@ def gives_the_answers(order: Sequence[HistoryCall], part: Part) -> bool:
         if call.result is not None and not agrees(call.operation, call.result, answer):
             return False
     numbers = {call.number for call in order}
-    return len(numbers) == len(order) and all(call.number in numbers for call in part.returns)
+    return len(numbers) == len(order) and all(call.number in numbers for call in component.returns)
 
 
-def _all_calls(part: Part, order: Order) -> list[HistoryCall]:
+def _all_calls(component: Component, order: Order) -> list[HistoryCall]:
     """Return the calls of the ordered effects, with the answered calls that had no effect inserted among them."""
     steps: list[tuple[Effect, int]] = []
     while order is not None:  # An `Order` is a linked list, from the last effect back to the first.
@@ -85,7 +85,7 @@ def _all_calls(part: Part, order: Order) -> list[HistoryCall]:
     # Each item is (position, rank, time, call). At one position, the inserted calls (rank 0) come first, in the order
     # of their times, and then the effect (rank 1).
     calls = [(position, 1, 0, effect.call) for position, (effect, _) in enumerate(steps)]
-    for call in part.returns:
+    for call in component.returns:
         if call.number not in placed:
             calls.append((_slot(call, times_ns, decided), 0, call.call_ns, call))
     return [call for _, _, _, call in sorted(calls, key=lambda slotted: slotted[:3])]

@@ -18,7 +18,7 @@ from typing import Final
 import attrs
 
 from bankd.simulator.history.decisions import NO_ACCOUNT_READ, OK, OPENED, Decision, Finding, described, fits, moves
-from bankd.simulator.history.entry_order import fits_in_some_order, independent_parts, misfits
+from bankd.simulator.history.entry_order import fits_in_some_order, independent_components, misfits
 from bankd.simulator.history.hypotheses import Hypotheses, move_money
 from bankd.types import BALANCE_MAX, OPENING_ACCOUNT, AccountId
 
@@ -42,19 +42,19 @@ class Replay:
         """Check the decisions of one log entry, and apply them to the balances."""
         if self._apply_in_record_order(group):
             return
-        for part in independent_parts(group, self.hypotheses):
-            has_order = fits_in_some_order(part, index, self.hypotheses)
+        for component in independent_components(group, self.hypotheses):
+            has_order = fits_in_some_order(component, index, self.hypotheses)
             if has_order is None:  # There were too many orders to try.
-                doubtful = misfits(part, self.hypotheses)  # those that fail in the order of their records
+                doubtful = misfits(component, self.hypotheses)  # those that fail in the order of their records
                 self.hypotheses.give_up(_customer_accounts(doubtful))
-            for decision in part:
+            for decision in component:
                 if moves(decision):
                     source, target, amount = decision[:3]
                     move_money(self.balances, source, target, amount)
             if has_order is False:
-                self._report_impossible(index, part)
+                self._report_impossible(index, component)
             elif given_up := self.hypotheses.given_up:
-                self.unjudged += sum(source in given_up or target in given_up for source, target, *_ in part)
+                self.unjudged += sum(source in given_up or target in given_up for source, target, *_ in component)
 
     def read(self, index: int, reads: Sequence[Decision]) -> None:
         """Check the reads that saw the state after this index."""

@@ -4,10 +4,10 @@ The log indexes in the answers witness the order in which things happened, so th
 It takes a few microseconds per operation, and works for all read modes. The checker trusts the indexes: if two nodes
 disagree about an index, it notices only if an answer fits no log.
 
-A history splits into independent parts (`calls.py`). A part is *plain* if it has only openings, simple transfers and
-reads. `Replay` checks the plain parts. The package `legs` checks the other parts, such as those with transactions or
-holds. The log order of all parts together must agree with real time. Answers without an index are checked by real time
-alone.
+A history splits into independent components (`calls.py`). A component is *plain* if it has only openings, simple
+transfers and reads. `Replay` checks the plain components. The package `legs` checks the other components, such as those
+with transactions or holds. The log order of all components together must agree with real time. Answers without an index
+are checked by real time alone.
 
 The checker finds wrong balances and statuses, one id with two outcomes (M3), an acknowledged id that is missing (S1), a
 log order that real time forbids (R1), and reads that are staler than requested. docs/reference/guarantees.md explains
@@ -21,7 +21,7 @@ any order that fits is accepted. `hypotheses` says what writes of unknown outcom
 from collections.abc import Container, Sequence
 from typing import Final
 
-from bankd.simulator.history.calls import is_plain, parts_of
+from bankd.simulator.history.calls import components_of, is_plain
 from bankd.simulator.history.decisions import Finding, Report
 from bankd.simulator.history.effects import Contradiction, effects_of
 from bankd.simulator.history.evidence import Evidence
@@ -44,18 +44,23 @@ def check(records: Sequence[Record], *, drift_ppm_max: int = DRIFT_PPM_MAX) -> l
 def examine(records: Sequence[Record], *, drift_ppm_max: int = DRIFT_PPM_MAX) -> Report:
     """Check a history, and report how much of it could be checked. The records may come in any order.
 
-    The plain parts are replayed index by index. Then the answers without an index are checked by real time, and the
-    parts that are not plain (`leg_parts`) by the package `legs`. What no check could decide counts as `unjudged`.
+    The plain components are replayed index by index. Then the answers without an index are checked by real time, and
+    the components that are not plain (`leg_components`) by the package `legs`. What no check could decide counts as
+    `unjudged`.
 
     `drift_ppm_max` says how far a node's clock may drift from the history's. A bounded read may be that much staler.
     """
     evidence = Evidence(drift_ppm_max)
     has_legs = not all(map(is_plain, records))
-    leg_parts = [part for part in parts_of(records, all_reads=True)[0] if not part.is_plain] if has_legs else []
-    leg_records = {call.number for part in leg_parts for call in part.calls}
+    leg_components = (
+        [component for component in components_of(records, all_reads=True)[0] if not component.is_plain]
+        if has_legs
+        else []
+    )
+    leg_records = {call.number for component in leg_components for call in component.calls}
     evidence.gather(records, leg_records)
-    # `Claims` holds what the answers of one part say about the log.
-    claims = [Claims(part, evidence.real_time, drift_ppm_max) for part in leg_parts]
+    # `Claims` holds what the answers of one component say about the log.
+    claims = [Claims(component, evidence.real_time, drift_ppm_max) for component in leg_components]
     balances: dict[AccountId, int] = {OPENING_ACCOUNT: 0}
     replay = Replay(balances, _hypotheses(evidence, balances), evidence.record_of)
     for index in sorted(evidence.groups.keys() | evidence.reads.keys()):
@@ -76,16 +81,17 @@ def examine(records: Sequence[Record], *, drift_ppm_max: int = DRIFT_PPM_MAX) ->
     return Report(findings, evidence.operations + leg_report.operations, unjudged)
 
 
-def _check_with_legs(parts: Sequence[Claims], evidence: Evidence) -> Report:
-    """Check the parts that are not plain."""
-    if not parts:
+def _check_with_legs(components: Sequence[Claims], evidence: Evidence) -> Report:
+    """Check the components that are not plain."""
+    if not components:
         return Report((), 0, 0)
     bounds = evidence.real_time.bounds()
-    checked = [witnessed(claims, bounds) for claims in parts]
-    time_findings = parts[0].part.times.findings  # All parts share the log's timestamps, so report these only once.
+    checked = [witnessed(claims, bounds) for claims in components]
+    # All components share the log's timestamps, so report these only once.
+    time_findings = components[0].component.times.findings
     return Report(
         findings=(*time_findings, *[finding for findings, _ in checked for finding in findings]),
-        operations=sum([call.rows for claims in parts for call in claims.part.calls]),
+        operations=sum([call.rows for claims in components for call in claims.component.calls]),
         unjudged=sum([unjudged for _, unjudged in checked]),
     )
 
@@ -94,12 +100,12 @@ def _check_by_time(records: Sequence[Record], left_out: Container[int]) -> tuple
     """Check answers by real time alone. Return the findings, and how many unindexed balances stay unchecked."""
     findings = list[Finding]()
     unjudged = 0
-    parts, _ = parts_of(records)
-    for part in parts:
-        if part.calls[0].number in left_out:
+    components, _ = components_of(records)
+    for component in components:
+        if component.calls[0].number in left_out:
             continue
         try:
-            for effect, possible in explained(effects_of(part)):
+            for effect, possible in explained(effects_of(component)):
                 # `possible` says whether some writes add up to the balance that was read, or is None if there are too
                 # many to try. That is no gap if the read has an index, because `Replay` has checked it.
                 if possible is None and effect.index is None:

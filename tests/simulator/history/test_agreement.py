@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from bankd.simulator.history.all_orders import AllOrders, WorkExhausted
-from bankd.simulator.history.calls import parts_of
+from bankd.simulator.history.calls import components_of
 from bankd.simulator.history.effects import Contradiction
 from bankd.simulator.history.linearizability import Verdict
 from bankd.simulator.history.proposal import has_order
@@ -119,16 +119,18 @@ def test_right_history_of_another_shape_is_right(shape: Shape) -> None:
 @settings(deadline=None, max_examples=100)
 def test_order_is_proposed_only_where_trying_all_orders_finds_one(seed: int, operations: int) -> None:
     """Also in histories with faults and unknown outcomes, where a guess could explain a wrong answer away."""
-    for part in parts_of([without_indexes(record) for record in spoilt(history(seed, operations, SMALL), seed)])[0]:
+    for component in components_of(
+        [without_indexes(record) for record in spoilt(history(seed, operations, SMALL), seed)]
+    )[0]:
         with suppress(Contradiction, WorkExhausted):
-            assert not has_order(part, 3_000) or AllOrders(part, 50_000).has_right_order()
+            assert not has_order(component, 3_000) or AllOrders(component, 50_000).has_right_order()
 
 
 @pytest.mark.seeds
 def test_most_right_histories_are_decided_by_the_proposal_alone() -> None:
     histories = [history(seed, 200, attrs.evolve(SMALL, patience=200)) for seed in range(20)]
-    parts = [part for records in histories for part in parts_of(records)[0]]
-    assert sum(has_order(part, 30_000) for part in parts) > 0.8 * len(parts)
+    components = [component for records in histories for component in components_of(records)[0]]
+    assert sum(has_order(component, 30_000) for component in components) > 0.8 * len(components)
 
 
 LOADED = Shape(accounts=300, entry_writes=64, opening=20_000, reads=12, lost=0.002, retried=0.02)

@@ -8,7 +8,7 @@ from pathlib import Path
 import attrs
 import pytest
 
-from bankd.simulator.history.calls import parts_of
+from bankd.simulator.history.calls import components_of
 from bankd.simulator.history.effects import effects_of
 from bankd.simulator.history.json_lines import read_history
 from bankd.simulator.history.linearizability import Verdict, search
@@ -76,8 +76,8 @@ def test_writes_are_settled_by_the_accounts_that_were_read_after_them() -> None:
     table.lost("t2", "a", "c", 7)
     table.lost("t3", "a", "d", 30)
     table.balance("a", 88, 7)
-    ((part,), _) = parts_of(table.records)
-    effects = effects_of(part)
+    ((component,), _) = components_of(table.records)
+    effects = effects_of(component)
     kept = next(Unknown.of(effects).guesses(100))
     assert [effect.keys for effect in kept if isinstance(effect.call.operation, Move)] == [
         (("transfer", "t1"),),
@@ -95,8 +95,8 @@ def test_money_that_is_spent_immediately_may_come_from_another_transfer_in_progr
     table.move("t3", "b", "a", 167, OK, None, times=(100, 203))
     table.move("t4", "c", "b", 123, OK, None, times=(100, 204))
     table.balance("a", 12, 8, times=(100, 200))
-    ((part,), _) = parts_of([without_indexes(record) for record in table.records])
-    assert has_order(part, 10_000)
+    ((component,), _) = components_of([without_indexes(record) for record in table.records])
+    assert has_order(component, 10_000)
 
 
 def test_wrong_indexes_do_not_mislead_the_search() -> None:
@@ -118,21 +118,21 @@ def test_impossible_balance_among_unknown_outcomes_is_never_taken_for_right() ->
 
 
 def test_order_is_accepted_only_if_a_bank_answers_so_and_real_time_allows_it() -> None:
-    def part_of(records: list[Record]):  # type: ignore[no-untyped-def]
-        ((part,), _) = parts_of(records)
-        return part
+    def component_of(records: list[Record]):  # type: ignore[no-untyped-def]
+        ((component,), _) = components_of(records)
+        return component
 
     table = Table()
     table.open("a", 10, 1)
     table.open("b", 0, 2)
     table.move("t1", "a", "b", 10, OK, 3)
     table.move("t2", "b", "a", 10, OK, 4)
-    part = part_of(table.records)
-    first, second, third, fourth = part.calls
-    assert gives_the_answers([first, second, third, fourth], part)
-    assert not gives_the_answers([first, second, fourth, third], part)  # b has nothing yet
-    assert not gives_the_answers([second, first, third, fourth], part)  # a had been opened before b was called
-    assert not gives_the_answers([first, second, third], part)  # an answered call is missing
+    component = component_of(table.records)
+    first, second, third, fourth = component.calls
+    assert gives_the_answers([first, second, third, fourth], component)
+    assert not gives_the_answers([first, second, fourth, third], component)  # b has nothing yet
+    assert not gives_the_answers([second, first, third, fourth], component)  # a had been opened before b was called
+    assert not gives_the_answers([first, second, third], component)  # an answered call is missing
 
 
 @pytest.mark.slow

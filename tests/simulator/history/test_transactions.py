@@ -8,7 +8,7 @@ import attrs
 import pytest
 
 from bankd.simulator.history.all_orders import AllOrders
-from bankd.simulator.history.calls import parts_of
+from bankd.simulator.history.calls import components_of
 from bankd.simulator.history.json_lines import line_of, read_history
 from bankd.simulator.history.linearizability import Verdict, search
 from bankd.simulator.history.records import (
@@ -177,7 +177,7 @@ def test_opening_an_account_again_changes_no_setting():
     assert_right(shop.transact("t2", CHECKOUT, 5).records)
 
 
-def test_real_time_connects_plain_parts_with_the_others():
+def test_real_time_connects_plain_components_with_the_others():
     table = usual().add(Transact("x", (leg("open", "other"),)), Transacted(Reason.OK, 12), None, None)
     assert_right(table.records)
     assert_found_by_the_witness_alone(
@@ -222,7 +222,10 @@ def compare_with_every_order(seeds):
         for records in (right, spoilt(right, Random(seed))):
             expected = has_an_order(records)
             assert search(records).verdict is (Verdict.LINEARIZABLE if expected else Verdict.VIOLATED), seed
-            assert all(AllOrders(part, 10**6).has_right_order() for part in parts_of(records)[0]) == expected, seed
+            assert (
+                all(AllOrders(component, 10**6).has_right_order() for component in components_of(records)[0])
+                == expected
+            ), seed
             report = examine(records)
             has_lost_batch = any(one.result is None and isinstance(one.operation, Move) for one in records)
             assert expected or report.findings or report.unjudged or has_lost_batch, seed  # its rows count one by one

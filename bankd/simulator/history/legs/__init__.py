@@ -3,7 +3,7 @@
 Both checkers use this package: the witness, which trusts log indexes, and the search, which does not.
 
 The shortcuts for plain transfers assume that the order of payments does not affect the state, and that only a balance
-can refuse a transfer. Account settings break both assumptions. So parts with these features have their own steps:
+can refuse a transfer. Account settings break both assumptions. So components with these features have their own steps:
 
     times.py       what the answers say about the time of the log
     bank.py        answer one command after the other, by the rules of the reference bank,

@@ -53,11 +53,12 @@ def broken_bounds(placed: Placed) -> list[Finding]:
     This walks the log positions in order. At each one, it notes the doubtful writes, applies and checks the writes that
     took effect there, and then checks the reads and the HOLD_NOT_OPEN refusals against the resulting state.
     """
-    accounts = _Accounts(Holds(placed.part.times))
-    sizes = _sizes_of_holds(placed.part.calls)
-    periods = _Periods(placed.part.times)
-    # In a placed part, `call_ns` and `return_ns` hold log positions: 2i for the writes of index i, 2i+1 for its reads.
-    for position, group in groupby(placed.part.calls, key=lambda call: call.call_ns):
+    accounts = _Accounts(Holds(placed.component.times))
+    sizes = _sizes_of_holds(placed.component.calls)
+    periods = _Periods(placed.component.times)
+    # In a placed component, `call_ns` and `return_ns` hold log positions: 2i for the writes of index i, 2i+1 for its
+    # reads.
+    for position, group in groupby(placed.component.calls, key=lambda call: call.call_ns):
         index = position // 2
         calls = list(group)
         steps = dict[str, Step]()  # the legs that took effect at this position, by id

@@ -1,4 +1,4 @@
-"""Group the answers of related calls (a `calls.Part`) by id, and replace the calls' times by places in the log.
+"""Group the answers of related calls (a `calls.Component`) by id, and replace the calls' times by places in the log.
 
 This prepares the search in `log_order.py`. With places in `call_ns` and `return_ns`, the ordinary search for a
 linearization tries only orders that agree with the log.
@@ -21,7 +21,7 @@ from typing import Final, NamedTuple
 
 import attrs
 
-from bankd.simulator.history.calls import HistoryCall, Name, Part, rows_of
+from bankd.simulator.history.calls import Component, HistoryCall, Name, rows_of
 from bankd.simulator.history.decisions import Finding
 from bankd.simulator.history.evidence import seen_since
 from bankd.simulator.history.real_time import LONG_AGO, Bounds, RealTime
@@ -54,22 +54,22 @@ class Sender(NamedTuple):
 
 @attrs.frozen
 class Placed:
-    """The calls of a part, renumbered, and with places as their times.
+    """The calls of a component, renumbered, and with places as their times.
 
     `origins[n]` is the call of the history from which call n was made. `claims` has the numbers of the calls that
     decide ids at a known place.
     """
 
-    part: Part
+    component: Component
     origins: Sequence[HistoryCall]
     claims: frozenset[int]
 
 
 @attrs.define(eq=False)
 class Claims:
-    """What the answers of a part say about ids. It adds their places to `real_time`, which other parts share."""
+    """What the answers of a component say about ids. It adds their places to `real_time`, which all share."""
 
-    part: Part
+    component: Component
     real_time: RealTime
     drift_ppm_max: int = 0  # how far a node's clock may drift; a bounded read may be that much staler
     findings: list[Finding] = attrs.field(factory=list)
@@ -93,25 +93,25 @@ class Claims:
         write of unknown outcome, unless answers have claimed all of its ids.
         """
         sent_rows: dict[Operation, set[tuple[int, Name]]] = defaultdict(set)
-        for call in self.part.calls:
+        for call in self.component.calls:
             known = sent_rows[call.operation]
             for row, (key, asked) in enumerate(zip(_keys(call), _split_by_id(call.operation), strict=False)):
                 if (row, key) not in known and not _is_conflict(call, row):
                     known.add((row, key))
                     self._senders[key].append(Sender(call, asked))
-        for call in self.part.returns:
+        for call in self.component.returns:
             if isinstance(call.operation, Balance | OutcomeOf):
                 self._read(call, call.operation)
             else:
                 self._write(call)
-        for call in self.part.calls:
+        for call in self.component.calls:
             if call.result is None and not all(key in self._claimed for key in _keys(call)):
                 self._unplaced.append((call, call))
 
     def placed(self, bounds: Bounds) -> Placed:
         """Give each call the range of places at which it can have happened.
 
-        `bounds` must come from `real_time` after all parts have added to it.
+        `bounds` must come from `real_time` after all components have added to it.
         """
         # Each item has the first and the last place, the call to run, and the call of the history.
         ranged: list[tuple[int, int | None, HistoryCall, HistoryCall]]
@@ -128,7 +128,7 @@ class Claims:
             for number, (first, last, call, _) in enumerate(ranged)
         ]
         claims = frozenset(number for number, (_, _, call, _) in enumerate(ranged) if call in self._claims)
-        return Placed(Part(calls, self.part.times), [origin for _, _, _, origin in ranged], claims)
+        return Placed(Component(calls, self.component.times), [origin for _, _, _, origin in ranged], claims)
 
     # Writes
 

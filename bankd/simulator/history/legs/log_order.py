@@ -1,11 +1,11 @@
 """Search for an order of calls that agrees with the log indexes in their answers.
 
-The search works on one part of a history. claims.py gives each call its place in the log, and makes a claim of each
-call that decided an id at a known place.
+The search works on one component of a history. claims.py gives each call its place in the log, and makes a claim of
+each call that decided an id at a known place.
 
-The search is the linearizability search of all_orders.py, with places instead of times. A `Placed` part has copies of
-the real calls, whose `call_ns` and `return_ns` hold their first and last possible place. The two are equal if the place
-is known. So calls are concurrent only if they share a log entry or name no index, and there is far less to try.
+The search is the linearizability search of all_orders.py, with places instead of times. A `Placed` component has copies
+of the real calls, whose `call_ns` and `return_ns` hold their first and last possible place. The two are equal if the
+place is known. So calls are concurrent only if they share a log entry or name no index, and there is far less to try.
 
 The search visits the calls in the order of their returns. To pass a return, it runs calls in progress on a model bank
 until the returning call gets its recorded answer, and it backtracks if that fails.
@@ -20,7 +20,7 @@ from itertools import groupby
 from typing import Final
 
 from bankd.simulator.history.all_orders import AllOrders, State, WorkExhausted
-from bankd.simulator.history.calls import HistoryCall, Part, agrees
+from bankd.simulator.history.calls import Component, HistoryCall, agrees
 from bankd.simulator.history.decisions import Finding
 from bankd.simulator.history.json_lines import operation_text, result_text
 from bankd.simulator.history.legs.bank import FullBank
@@ -39,7 +39,7 @@ from bankd.simulator.history.records import (
 )
 from bankd.types import LegKind, Reason, TransferStatus
 
-WITNESS_WORK: Final = 5_000  # `witnessed` begins with a budget of this many operations for each part.
+WITNESS_WORK: Final = 5_000  # `witnessed` begins with a budget of this many operations for each component.
 WORK_EACH: Final = 40  # The budget grows by this much with each return that the search reaches.
 SHOWN_MAX: Final = 6  # calls in a finding
 TEXT_MAX: Final = 300  # characters of each
@@ -53,15 +53,15 @@ class LogOrders(AllOrders):
     """`AllOrders` for calls with places in the log. It prunes more, because only a claim can decide its ids."""
 
     def __init__(self, placed: Placed, work_max: int) -> None:
-        super().__init__(placed.part, work_max, WORK_EACH)
+        super().__init__(placed.component, work_max, WORK_EACH)
         self._claims = placed.claims
-        self._refusals = {number for number in placed.claims if _is_refusal(placed.part.calls[number])}
-        self._places_with_one_state = set(_find_places_with_one_state(placed.part))
+        self._refusals = {number for number in placed.claims if _is_refusal(placed.component.calls[number])}
+        self._places_with_one_state = set(_find_places_with_one_state(placed.component))
 
     def _latest_ns(self) -> int:
         """Return the latest timestamp that the log can have had at the farthest return that the search has reached."""
-        place = self.part.returns[self.farthest].return_ns or 0
-        _, latest_ns = self.part.times.at_index(place // 2)
+        place = self.component.returns[self.farthest].return_ns or 0
+        _, latest_ns = self.component.times.at_index(place // 2)
         return latest_ns
 
     def _passes_all(self) -> bool:
@@ -78,8 +78,8 @@ class LogOrders(AllOrders):
         Trying another order of these calls would only lead here again, so the whole search ends.
         """
         yield from super()._states_after(number, state)
-        previous_place = self.part.returns[max(number - 1, 0)].return_ns or 0
-        place = self.part.returns[number].return_ns or 0
+        previous_place = self.component.returns[max(number - 1, 0)].return_ns or 0
+        place = self.component.returns[number].return_ns or 0
         if previous_place < place and place in self._places_with_one_state:
             raise _NoOrder
 
@@ -105,29 +105,33 @@ def _is_refusal(call: HistoryCall) -> bool:
     return isinstance(call.result, Opened) and not call.result.success
 
 
-def _find_places_with_one_state(part: Part) -> Iterator[int]:
+def _find_places_with_one_state(component: Component) -> Iterator[int]:
     """Yield the places of the log entries before which every order of the calls leaves the same state.
 
     Most writes of one entry commute, as long as each gets its recorded answer. So an entry qualifies if all earlier
     calls have ended before it. The scan stops at the first calls whose order can matter.
     """
     in_progress_until = -1  # the last place at which one of the calls so far may still run
-    for place, group in groupby(part.calls, key=lambda call: call.call_ns):
+    for place, group in groupby(component.calls, key=lambda call: call.call_ns):
         is_entry = place % 2 == 0
         if is_entry and place > in_progress_until:
             yield place
         calls = list(group)
-        if _has_write_without_place(part, calls) or _configure_twice(calls) or _limits_or_holds_depend_on_order(calls):
+        if (
+            _has_write_without_place(component, calls)
+            or _configure_twice(calls)
+            or _limits_or_holds_depend_on_order(calls)
+        ):
             return  # From here on, two orders can leave different states.
         in_progress_until = max(in_progress_until, *[call.return_ns or 0 for call in calls])
 
 
-def _has_write_without_place(part: Part, calls: Sequence[HistoryCall]) -> bool:
+def _has_write_without_place(component: Component, calls: Sequence[HistoryCall]) -> bool:
     """Whether the place of a write is only known as a range.
 
     If holds can expire, a read of a balance counts as a write, because the model bank may expire holds to answer it.
     """
-    reads = OutcomeOf if part.times.has_timed_legs else Balance | OutcomeOf
+    reads = OutcomeOf if component.times.has_timed_legs else Balance | OutcomeOf
     return any(call.return_ns != call.call_ns and not isinstance(call.operation, reads) for call in calls)
 
 
@@ -154,7 +158,7 @@ def _limits_or_holds_depend_on_order(calls: Sequence[HistoryCall]) -> bool:
 
 
 def witnessed(claims: Claims, bounds: Bounds) -> tuple[list[Finding], int]:
-    """Return the findings in a part, and the number of its answers that could not be checked."""
+    """Return the findings in a component, and the number of its answers that could not be checked."""
     placed = claims.placed(bounds)
     if findings := claims.findings or broken_bounds(placed):
         return findings, claims.unindexed
@@ -167,7 +171,7 @@ def witnessed(claims: Claims, bounds: Bounds) -> tuple[list[Finding], int]:
         # The answers from the farthest return on were not checked. Count those with an exact place, because
         # `claims.unindexed` already counts the answers that name no index. A call stands for one answer for each of its
         # `rows`, and for the other reads of the same state that were merged into it (`together`).
-        unchecked = [call for call in placed.part.returns[orders.farthest :] if call.return_ns == call.call_ns]
+        unchecked = [call for call in placed.component.returns[orders.farthest :] if call.return_ns == call.call_ns]
         return [], claims.unindexed + sum([len(call.together) + call.rows for call in unchecked])
 
 
@@ -176,10 +180,10 @@ def _finding(placed: Placed, number: int) -> Finding:
 
     The finding has the code R1 of docs/reference/guarantees.md.
     """
-    stuck = placed.part.returns[number]
+    stuck = placed.component.returns[number]
     calls = [stuck] + [
         related
-        for related in placed.part.related(number)
+        for related in placed.component.related(number)
         if related is not stuck and related.call_ns == stuck.return_ns
     ]
     records = [placed.origins[call.number].number for call in calls] + [read.number for read in stuck.together]
@@ -194,10 +198,10 @@ def _finding(placed: Placed, number: int) -> Finding:
     return Finding("R1", f"{where} this cannot be: {'; '.join(texts)}{more}", tuple(dict.fromkeys(records)))
 
 
-def proposed_order(part: Part, work_max: int) -> list[HistoryCall]:
+def proposed_order(component: Component, work_max: int) -> list[HistoryCall]:
     """Return the real calls in the order that the log indexes suggest. It may be wrong or incomplete."""
     real_time = RealTime()
-    placed = Claims(part, real_time).placed(real_time.bounds())
+    placed = Claims(component, real_time).placed(real_time.bounds())
     orders = LogOrders(placed, work_max)
     try:
         if not orders.has_right_order():
@@ -207,20 +211,20 @@ def proposed_order(part: Part, work_max: int) -> list[HistoryCall]:
     assert isinstance(orders.last.bank, FullBank)
     # The bank's `trail` is a linked list of the operations that changed it, the newest first. Each link is a pair of
     # the older trail and one operation. `placed.origins` leads from a placed call back to the real call.
-    origins = {id(call.operation): placed.origins[call.number] for call in reversed(placed.part.calls)}
+    origins = {id(call.operation): placed.origins[call.number] for call in reversed(placed.component.calls)}
     trail = orders.last.bank.trail
     writes = list[HistoryCall]()
     while trail is not None:
         trail, operation = trail
         writes.append(origins[id(operation)])
     oldest_first = list(dict.fromkeys(reversed(writes)))  # A call with several operations counts once.
-    return list(_with_other_calls(part, oldest_first))
+    return list(_with_other_calls(component, oldest_first))
 
 
-def _with_other_calls(part: Part, writes: Sequence[HistoryCall]) -> Iterator[HistoryCall]:
+def _with_other_calls(component: Component, writes: Sequence[HistoryCall]) -> Iterator[HistoryCall]:
     """Yield the writes in their order, and each other answered call as early as real time and its answer allow.
 
-    `part` has the real calls, so here `call_ns` and `return_ns` are times.
+    `component` has the real calls, so here `call_ns` and `return_ns` are times.
 
     This replays the writes on a model bank. Before each write, it yields every other call that may come next, changes
     nothing, and gets its recorded answer from that bank. Yielding one call may allow others, so it repeats until none
@@ -229,16 +233,16 @@ def _with_other_calls(part: Part, writes: Sequence[HistoryCall]) -> Iterator[His
     A read of a balance may change the bank, because holds may have to expire to explain its answer. That is allowed,
     but only for holds that are due by the log time of the next write.
     """
-    bank = part.bank()
+    bank = component.bank()
     write_set = set(writes)
     done = set[HistoryCall]()
-    returns = deque(part.returns)
+    returns = deque(component.returns)
     # Each of the other calls is first `waiting` until real time allows it, and then `ready` until its answer matches.
     ready = list[HistoryCall]()
-    waiting = deque([call for call in part.calls if call.result is not None and call not in write_set])
+    waiting = deque([call for call in component.calls if call.result is not None and call not in write_set])
     for write in (*writes, None):  # The final None places the calls that come after the last write.
         made_progress = True
-        latest_ns = NEVER if write is None else _decided_ns(write, part)
+        latest_ns = NEVER if write is None else _decided_ns(write, component)
         while made_progress:
             while returns and returns[0] in done:
                 returns.popleft()
@@ -261,7 +265,7 @@ def _with_other_calls(part: Part, writes: Sequence[HistoryCall]) -> Iterator[His
             yield write
 
 
-def _decided_ns(write: HistoryCall, part: Part) -> int:
+def _decided_ns(write: HistoryCall, component: Component) -> int:
     """Return the time of the log at which a write decided its last id, or 0 if that is not known."""
     transactions = transactions_of(write.operation) if isinstance(write.operation, Move | Transact) else ()
-    return max([part.times.of_transaction(transaction) or 0 for transaction in transactions], default=0)
+    return max([component.times.of_transaction(transaction) or 0 for transaction in transactions], default=0)
