@@ -31,7 +31,7 @@ ENTRY_BYTES: Final = 150  # the memory of an entry besides its body
 
 
 @attrs.frozen
-class Part:
+class EntryRange:
     """Consecutive entries, as columns, and the state after the last one."""
 
     end: Point
@@ -44,10 +44,10 @@ class Part:
     def size_bytes(self) -> int:
         return sum(map(len, self.bodies)) + ENTRY_BYTES * len(self.bodies)
 
-    def after(self, index: int) -> "Part":
+    def after(self, index: int) -> "EntryRange":
         """Return the entries after this log index."""
         first = max(len(self.bodies) - (self.end.index - index), 0)
-        return Part(self.end, self.terms[first:], self.types[first:], self.bodies[first:], self.digests[first:])
+        return EntryRange(self.end, self.terms[first:], self.types[first:], self.bodies[first:], self.digests[first:])
 
 
 def last_write_after(before: Point, page: LogPage) -> bytes:
@@ -95,17 +95,17 @@ def newest_point(page: LogPage, asked_ns: int, last_write: bytes, before: Point)
 
 
 class Buffer:
-    """The entries that are waiting to be uploaded, in one `Part` for each page that was read."""
+    """The entries that are waiting to be uploaded, in one `EntryRange` for each page that was read."""
 
     def __init__(self, stored: Point) -> None:
         self.stored = stored  # the state at the end of the archived log
         self.size_bytes = 0
-        self._parts: list[Part] = []
+        self._ranges: list[EntryRange] = []
         self._ahead: Point | None = None  # a newest state that the bank has reported, and the buffer has not reached
 
     @property
     def end(self) -> Point:
-        return self._parts[-1].end if self._parts else self.stored
+        return self._ranges[-1].end if self._ranges else self.stored
 
     @property
     def is_full(self) -> bool:
@@ -116,10 +116,10 @@ class Buffer:
         assert page.digest_before == self.end.digest, "a page of another history"
         end = self._end_of(page, asked_ns)
         if page.bodies:
-            self._parts.append(Part(end, page.terms, page.types, page.bodies, page.digests))
-            self.size_bytes += self._parts[-1].size_bytes
-        elif self._parts:
-            self._parts[-1] = attrs.evolve(self._parts[-1], end=end)
+            self._ranges.append(EntryRange(end, page.terms, page.types, page.bodies, page.digests))
+            self.size_bytes += self._ranges[-1].size_bytes
+        elif self._ranges:
+            self._ranges[-1] = attrs.evolve(self._ranges[-1], end=end)
         else:
             self.stored = end
 
@@ -155,31 +155,34 @@ class Buffer:
             write_seen_ns=asked_ns,
         )
 
-    def next_object(self) -> Part:
+    def next_object(self) -> EntryRange:
         """Return the oldest entries, as many as belong into one log object. They stay in the buffer."""
-        parts, size_bytes = [], 0
-        for part in self._parts:
-            parts.append(part)
-            size_bytes += part.size_bytes
+        ranges, size_bytes = [], 0
+        for entries in self._ranges:
+            ranges.append(entries)
+            size_bytes += entries.size_bytes
             if size_bytes >= OBJECT_BYTES:
                 break
-        return Part(
-            parts[-1].end,
-            [term for part in parts for term in part.terms],
-            [kind for part in parts for kind in part.types],
-            [body for part in parts for body in part.bodies],
-            [digest for part in parts for digest in part.digests],
+        return EntryRange(
+            ranges[-1].end,
+            [term for entries in ranges for term in entries.terms],
+            [kind for entries in ranges for kind in entries.types],
+            [body for entries in ranges for body in entries.bodies],
+            [digest for entries in ranges for digest in entries.digests],
         )
 
     def digest_at(self, index: int) -> bytes | None:
         """Return the digest after an entry that follows `stored`, or None if it has not been read yet."""
         assert index > self.stored.index, f"entry {index} has left the buffer"
-        # The subscript is negative, and counts from the end of the part: -1 is the entry at `part.end.index`.
-        return next((part.digests[index - part.end.index - 1] for part in self._parts if index <= part.end.index), None)
+        # The subscript is negative, and counts from the end of the range: -1 is the entry at `entries.end.index`.
+        return next(
+            (entries.digests[index - entries.end.index - 1] for entries in self._ranges if index <= entries.end.index),
+            None,
+        )
 
     def drop_through(self, end: Point) -> None:
         """Forget the entries up to this state, because the archive has them."""
         assert self.digest_at(end.index) == end.digest, "an object of another history"
-        self.stored = next((part.end for part in self._parts if part.end.index == end.index), end)
-        self._parts = [part.after(end.index) for part in self._parts if part.end.index > end.index]
-        self.size_bytes = sum(part.size_bytes for part in self._parts)
+        self.stored = next((entries.end for entries in self._ranges if entries.end.index == end.index), end)
+        self._ranges = [entries.after(end.index) for entries in self._ranges if entries.end.index > end.index]
+        self.size_bytes = sum(entries.size_bytes for entries in self._ranges)

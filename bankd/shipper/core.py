@@ -352,20 +352,20 @@ class Shipper:
     def _put(self, shipment: Shipment) -> Work[None]:
         """Upload the oldest buffered entries as one log object, or accept the object that is already there."""
         before = shipment.buffer.stored
-        part = shipment.buffer.next_object()
+        entries = shipment.buffer.next_object()
         began_s = self._clocks.monotonic_s()
         first = before.index + 1
         # Log objects have consecutive serial numbers, by which completeness.py finds missing ones. If the previous
         # serial is unknown (version 0.4 wrote none), start at `first`. That is larger than any earlier serial, so no
         # number is used twice, which could hide a missing object.
         serial = shipment.serial + 1 if shipment.serial else first
-        summary = LogSummary(before, part.end, shipment.base, serial=serial)
-        data = yield from io_step(partial(objects.encode_log, summary, part.terms, part.types, part.bodies))
+        summary = LogSummary(before, entries.end, shipment.base, serial=serial)
+        data = yield from io_step(partial(objects.encode_log, summary, entries.terms, entries.types, entries.bodies))
         if (yield from self._catalog.create(objects.log_name(shipment.timeline, first), data)):
             self.counters.log_objects += 1
             self.counters.stored_bytes += len(data)
             shipment.put_at_s = began_s
-            if part.end.last_write != before.last_write and shipment.site != self._notes.site:
+            if entries.end.last_write != before.last_write and shipment.site != self._notes.site:
                 # This object has a client write, and CURRENT names another *site* (host and folder). Renew it at once:
                 # `bankctl backup list` must show the folder that wrote last, or an operator could stop the wrong bank.
                 shipment.site = self._notes.site
