@@ -20,7 +20,7 @@ from bankd.client.toolkit.periods import Period, period_of, time_zone
 from bankd.client.toolkit.reads import Client, read_currencies, read_turnover
 from bankd.core.days import month_days
 from bankd.types import AtLeast, Currency, LogIndex, ReadMode
-from bankd.wire.turnover import PARTS_MAX
+from bankd.wire.turnover import INTERVALS_MAX
 
 Month = str | date | None
 
@@ -82,7 +82,7 @@ async def read_income_statement(client: Client, chart: Chart, month: Month, **op
 
 
 async def read_days(client: Client, chart: Chart, month: Month, **options: Unpack[PeriodOptions]) -> list[Turnover]:
-    """Return the daily changes of a period, oldest first, split into turnovers of at most PARTS_MAX days."""
+    """Return the daily changes of a period, oldest first, split into turnovers of at most INTERVALS_MAX days."""
     span = _period(month, options, "a journal")
     span.check_whole_days()
     if span.until_ns is None:
@@ -90,7 +90,7 @@ async def read_days(client: Client, chart: Chart, month: Month, **options: Unpac
     if span.until_ns == span.since_ns:
         raise ValueError("a journal needs a period of at least one day: give a month, or since and until")
     days = (span.last_day - span.first_day).days + 1
-    bounds = [span.first_day + timedelta(days=number) for number in (*range(0, days, PARTS_MAX), days)]
+    bounds = [span.first_day + timedelta(days=number) for number in (*range(0, days, INTERVALS_MAX), days)]
     turnovers: list[Turnover] = []
     # Read the last period first, because all periods use the log index of the first read. An earlier period may be
     # closed, and reading it first would choose the older index at which it was closed.

@@ -24,7 +24,7 @@ from bankd.core.ledger.queries import PAGE_RECORDS_MAX, AccountGroup, Boundary, 
 from bankd.core.ledger.reads.patterns import Wildcard
 from bankd.types import LINEARIZABLE, AtLeast, LogIndex, ReadMode
 from bankd.values.json_result import Json, json_result
-from bankd.wire.turnover import PARTS_MAX
+from bankd.wire.turnover import INTERVALS_MAX
 
 
 @json_result
@@ -316,8 +316,8 @@ def _days(period: Period, query: GetTurnover) -> list[date]:
     if not query.lists_groups or query.since is None or query.until is None:
         raise ValueError("daily needs groups, no group, and a period with a beginning and an end")
     count = (date.fromisoformat(query.until.date) - period.first_day).days
-    if count > PARTS_MAX:
-        raise ValueError(f"with daily, a period has at most {PARTS_MAX} days, not {count}")
+    if count > INTERVALS_MAX:
+        raise ValueError(f"with daily, a period has at most {INTERVALS_MAX} days, not {count}")
     return [period.first_day + timedelta(days=number) for number in range(count)]
 
 

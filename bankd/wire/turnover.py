@@ -28,7 +28,7 @@ from bankd.wire.reads import Read, decode_read_mode, needed_mode
 
 PATTERNS_MAX: Final = 5_000  # the limit for the patterns of all groups together, and for the number of groups
 NAME_BYTES_MAX: Final = 256
-PARTS_MAX: Final = 366  # enough to split a year into days
+INTERVALS_MAX: Final = 366  # enough to split a year into days
 LAST_DAY: Final = "2554-07-22"  # Later days begin beyond the range of 64-bit nanoseconds, in every time zone.
 
 TOO_MANY_CHANGES: Final = Refusal(
@@ -106,8 +106,8 @@ def _fault_of_page(query: GetTurnover) -> str:
 
 
 def _fault_of_period(query: GetTurnover, boundaries: Sequence[Boundary]) -> str:
-    if len(query.splits) >= PARTS_MAX:
-        return f"a period has at most {PARTS_MAX} parts, not {len(query.splits) + 1}"
+    if len(query.splits) >= INTERVALS_MAX:
+        return f"a period has at most {INTERVALS_MAX} parts, not {len(query.splits) + 1}"
     for boundary in boundaries:
         if (refusal := validate_time("time_ns", boundary.time_ns)) is not None:
             return refusal.message

@@ -1,7 +1,7 @@
 """Compute the turnover of a period from the reference bank's openings and rows, one payment at a time (K51).
 
 A turnover is a report with the opening balance, debits, credits and closing balance of each account, or of each group
-of accounts. A query's `splits` divide the period into parts, such as months. Tests and the simulator compare the
+of accounts. A query's `splits` divide the period into intervals, such as months. Tests and the simulator compare the
 ledger's report with this simple computation. K51 is the rule in docs/reference/rules.md.
 """
 
@@ -28,7 +28,7 @@ class Figures:
     """What the payments of one account add up to."""
 
     account: AccountRecord
-    changes: list[int]  # credits less debits, in each part of the period
+    changes: list[int]  # credits less debits, in each interval of the period
     opening_balance: int = 0
     debits: int = 0
     credits: int = 0
@@ -70,13 +70,13 @@ def _figures(query: GetTurnover, accounts: Sequence[AccountRecord], rows: Sequen
             source.opening_balance -= payment.amount
             target.opening_balance += payment.amount
         elif query.until is None or _is_before(query, payment, query.until):
-            # The number of splits that the payment has passed is the index of its part.
-            part = sum(not _is_before(query, payment, split) for split in query.splits)
+            # The number of splits that the payment has passed is the index of its interval.
+            interval = sum(not _is_before(query, payment, split) for split in query.splits)
             source.debits += payment.amount
-            source.changes[part] -= payment.amount
+            source.changes[interval] -= payment.amount
             source.count += 1
             target.credits += payment.amount
-            target.changes[part] += payment.amount
+            target.changes[interval] += payment.amount
             target.count += 1
     return list(figures.values())
 
@@ -130,7 +130,7 @@ def _line(name: str, figures: Sequence[Figures], *, with_changes: bool) -> Turno
     opening_balance = sum(tally.opening_balance for tally in figures)
     debits = sum(tally.debits for tally in figures)
     credits = sum(tally.credits for tally in figures)
-    parts = zip(*(tally.changes for tally in figures), strict=True)
+    intervals = zip(*(tally.changes for tally in figures), strict=True)
     return TurnoverLine(
         name,
         figures[0].account.currency,
@@ -140,5 +140,5 @@ def _line(name: str, figures: Sequence[Figures], *, with_changes: bool) -> Turno
         count=sum(tally.count for tally in figures),
         closing_balance=opening_balance - debits + credits,
         accounts=len(figures),
-        changes=tuple(map(sum, parts)) if with_changes else (),
+        changes=tuple(map(sum, intervals)) if with_changes else (),
     )

@@ -1,8 +1,8 @@
 """Find the turnover of a period: each account's opening balance, debits, credits and closing balance (K51).
 
 The driver reads spilled rows when a step returns a `...Wanted`. A *group* is a named set of patterns for account ids,
-and *splits* divide the period into parts, such as months. A report counts each row either at its *record time*, when
-the ledger recorded it, or on its value date, which the client may have set to an earlier or later day.
+and *splits* divide the period into intervals, such as months. A report counts each row either at its *record time*,
+when the ledger recorded it, or on its value date, which the client may have set to an earlier or later day.
 
 A `Tally` computes one report as of one log index. It works in steps, between which the node serves other calls:
 
@@ -57,7 +57,7 @@ STEP_ACCOUNTS: Final = 2_048  # the accounts of one step, which takes 2 to 4 ms
 STEP_ROWS: Final = 8_192  # the rows of one step in memory, which takes 3 ms if each has a value date
 TALLIES_MAX: Final = 8
 KEPT_ACCOUNTS_MAX: Final = 1_000_000  # the accounts of all cached tallies together; two tallies are always allowed
-PAGE_CHANGES_MAX: Final = 5_000  # lines times parts of the period, on one page
+PAGE_CHANGES_MAX: Final = 5_000  # lines times intervals of the period, on one page
 UNMATCHED_MAX: Final = 10  # A report names this many of the accounts that are in no group.
 
 _BEGINNING: Final = Boundary(0, "")
@@ -186,8 +186,8 @@ class Tally:
             yield None
         # Then map each account's group and currency to its line.
         for numbers in _chunks(self._account_count, STEP_ROWS):
-            part = slice(numbers.start, numbers.stop)
-            self._line_of += map_pairs(line_for, self.group_of[part], currencies[part])
+            selected = slice(numbers.start, numbers.stop)
+            self._line_of += map_pairs(line_for, self.group_of[selected], currencies[selected])
             yield None
         return [lines[key] for key in sorted(lines)]
 

@@ -4,13 +4,14 @@ The report gives four figures for each account over a period: the opening balanc
 count of debits and credits. turnover.py feeds the payments in, reads the figures out, and adds them up for each group
 of accounts. Arrays are indexed by account number.
 
-The boundaries of the period cut time into *parts*. A report on January and February, split by month, has these:
+The boundaries of the period cut time into *intervals*. A report on January and February, split by month, has these:
 
-    part 0    |    part 1    |    part 2    |    part 3
-    before  1 Jan          1 Feb          1 Mar  after
+    interval 0  |  interval 1  |  interval 2  |  interval 3
+    before    1 Jan          1 Feb          1 Mar     after
 
-A payment *counts* in the part in which it was recorded, unless it has a value date. One that was recorded on 5 January
-with the value date 30 December counts in part 0. So it belongs in the opening balances, and is no debit or credit.
+A payment *counts* in the interval in which it was recorded, unless it has a value date. One that was recorded on 5
+January with the value date 30 December counts in interval 0. So it belongs in the opening balances, and is no debit or
+credit.
 
 The figures of a report are returned as Python integers, and are exact even beyond 64 bits.
 """
@@ -87,7 +88,7 @@ class TurnoverColumns:
       boundaries: where the period begins, where it is split, and where it ends.
       recorded: each account's balance when the period began, ignoring value dates. Newer accounts may be missing.
       line_of: the line of each account.
-      lines: the number of lines. If the period is split, each line's net change is kept for each part.
+      lines: the number of lines. If the period is split, each line's net change is kept for each interval.
     """
 
     def __init__(
@@ -95,7 +96,7 @@ class TurnoverColumns:
     ) -> None:
         self._times = np.array([one.time_ns for one in boundaries], np.uint64)
         self._days = np.array([day_number(one.date) for one in boundaries], np.int64)
-        self._part_count = len(boundaries) - 1  # within the period
+        self._interval_count = len(boundaries) - 1  # within the period
         self._line_of = np.asarray(line_of)
         self._recorded, self._counts = np.zeros(len(line_of), np.int64), np.zeros(len(line_of), np.int64)
         self._recorded[: len(recorded)] = recorded
@@ -104,18 +105,19 @@ class TurnoverColumns:
         self._corrections, self._debits, self._credits = [WideSums(len(line_of)) for _ in range(3)]
         # 1 for each account with a payment that is backdated to before the period.
         self._has_earlier_payment = np.zeros(len(line_of), np.uint8)
-        # Credits less debits, as a flattened matrix: each line has one sum for each part within the period.
-        self._changes = WideSums(lines * self._part_count if self._part_count > 1 else 0)
+        # Credits less debits, as a flattened matrix: each line has one sum for each interval within the period.
+        self._changes = WideSums(lines * self._interval_count if self._interval_count > 1 else 0)
 
     def add(self, payments: Payments) -> None:
         sources, targets = np.asarray(payments.sources, np.int64), np.asarray(payments.targets, np.int64)
         amounts = np.asarray(payments.amounts, np.int64)
         has_moved = (np.frombuffer(payments.statuses, np.uint8) == int(Reason.OK)) & (amounts != 0)
-        # Find the part in which each payment was recorded. The number of a part is the number of boundaries up to its
-        # time, which `searchsorted` counts. Consecutive payments with one timestamp form a *run*, which stores it once.
+        # Find the interval in which each payment was recorded. The number of an interval is the number of boundaries up
+        # to its time, which `searchsorted` counts. Consecutive payments with one timestamp form a *run*, which stores
+        # it once.
         run_lengths = np.diff(payments.first_rows, append=len(amounts))
-        part_of_run = self._times.searchsorted(np.asarray(payments.times, np.uint64), "right")
-        recorded_in = part_of_run.repeat(run_lengths)
+        interval_of_run = self._times.searchsorted(np.asarray(payments.times, np.uint64), "right")
+        recorded_in = interval_of_run.repeat(run_lengths)
         # `dated_rows` are the payments with a value date, and `days` are those dates.
         counted_in = recorded_in.copy()
         counted_in[np.asarray(payments.dated_rows, np.intp)] = self._days.searchsorted(payments.days, "right")
@@ -133,14 +135,14 @@ class TurnoverColumns:
             self._has_earlier_payment[sources[rows]] = self._has_earlier_payment[targets[rows]] = 1
 
         # The payments that count within the period are its debits and credits.
-        rows = has_moved & (counted_in > 0) & (counted_in <= self._part_count)
+        rows = has_moved & (counted_in > 0) & (counted_in <= self._interval_count)
         amounts = amounts[rows]
-        part_offsets = counted_in[rows] - 1  # `_changes` has no place for part 0.
+        interval_offsets = counted_in[rows] - 1  # `_changes` has no place for interval 0.
         for accounts, sums, sign in ((sources[rows], self._debits, -1), (targets[rows], self._credits, 1)):
             sums.add(accounts, amounts)
             np.add.at(self._counts, accounts, 1)
-            if self._part_count > 1:
-                self._changes.add(self._line_of[accounts] * self._part_count + part_offsets, amounts, sign)
+            if self._interval_count > 1:
+                self._changes.add(self._line_of[accounts] * self._interval_count + interval_offsets, amounts, sign)
 
     def figures(self, numbers: slice | list[int]) -> Iterator[Figures]:
         """Return the opening balance, the debits, the credits and their count, for each of these accounts."""
@@ -195,5 +197,5 @@ class TurnoverColumns:
         return [numbers[offset] for offset in offsets]
 
     def changes(self, line: int) -> tuple[int, ...]:
-        """Return the credits less the debits of a line in each part, or nothing if the period is not split."""
-        return tuple(self._changes.values(slice(line * self._part_count, (line + 1) * self._part_count)))
+        """Return the credits less the debits of a line in each interval, or nothing if the period is not split."""
+        return tuple(self._changes.values(slice(line * self._interval_count, (line + 1) * self._interval_count)))
