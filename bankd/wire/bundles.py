@@ -1,7 +1,7 @@
 """Merge the requests of several calls into one, a bundle, and split its response (see `core/ledger/bundles.py`).
 
-Bundling spreads the fixed cost of a request over many small concurrent calls. `read_part` says whether a call can be
-bundled, `join_parts` builds the bundle, and the `*_answers` functions make the response to each call.
+Bundling spreads the fixed cost of a request over many small concurrent calls. `read_item` says whether a call can be
+bundled, `join_items` builds the bundle, and the `*_answers` functions make the response to each call.
 
 protobuf parses two concatenated requests as one request with the rows of both. So batches of one transfer, and requests
 with one transaction, are joined without being decoded. But requests are untrusted, and no byte of one call may become
@@ -44,7 +44,7 @@ from bankd.wire.responses import encode_response
 BUNDLED_BYTES_MAX: Final = 1024  # of one call's request; a transfer with the longest ids and texts fits
 
 # What a call adds to a bundle: the bytes of its request, the row of a Transfer, or the account of a GetBalance.
-Part = Any
+Item = Any
 
 # Aliases for the hot path: looking up a global is faster than looking up an enum member.
 _TRANSFER, _TRANSFERS, _TRANSACTIONS = Method.TRANSFER, Method.SUBMIT_TRANSFERS, Method.SUBMIT_TRANSACTIONS
@@ -67,8 +67,8 @@ _ROW: Final = attrgetter("client_tx_id.id", "from.id", "to.id", "amount", *BY_NA
 _ANY_BALANCE: Final = encode_get_balance(SHARED_READ.account, Linearizable())
 
 
-def read_part(method: int, body: bytes) -> tuple[bytes, Part] | None:
-    """Return the shape of a request and its part of a bundle, or None if the call must go alone.
+def read_item(method: int, body: bytes) -> tuple[bytes, Item] | None:
+    """Return the shape of a request and its item of a bundle, or None if the call must go alone.
 
     Transfer and GetBalance requests are parsed and not concatenated, so they all have the shape b"".
     """
@@ -110,7 +110,7 @@ def _read_shape(body: bytes) -> bytes:
     return bytes(tags) if offset == size else b""
 
 
-def _read_transfer(body: bytes) -> tuple[bytes, Part] | None:
+def _read_transfer(body: bytes) -> tuple[bytes, Item] | None:
     """Parse a Transfer request into a row. Return None if it has unknown fields, which the row would lose."""
     request = TransferRequest.FromString(body)
     size = request.ByteSize()
@@ -118,22 +118,22 @@ def _read_transfer(body: bytes) -> tuple[bytes, Part] | None:
     return (b"", _ROW(request)) if request.ByteSize() == size else None
 
 
-def _read_balance(body: bytes) -> tuple[bytes, Part] | None:
+def _read_balance(body: bytes) -> tuple[bytes, Item] | None:
     """Parse a GetBalance request into its account. Return None unless the read is linearizable."""
     request = GetBalanceRequest.FromString(body)
     is_linearizable = not request.HasField("read") or request.read.mode == LINEARIZABLE
     return (b"", request.account.id) if is_linearizable else None
 
 
-def join_parts(method: int, parts: Sequence[Part]) -> tuple[int, bytes]:
-    """Return the method and the request of a bundle. All `parts` come from calls of `method` with the same shape.
+def join_items(method: int, items: Sequence[Item]) -> tuple[int, bytes]:
+    """Return the method and the request of a bundle. All `items` come from calls of `method` with the same shape.
 
     The rows of Transfer calls are encoded as a batch. GetBalance calls are replaced by the placeholder `_ANY_BALANCE`.
     The requests of the other methods are concatenated.
     """
     if method == _TRANSFER:
-        return _TRANSFERS, encode_submit_transfers(*join_transfers(parts).columns)
-    return method, _ANY_BALANCE if method == _BALANCE else b"".join(parts)
+        return _TRANSFERS, encode_submit_transfers(*join_transfers(items).columns)
+    return method, _ANY_BALANCE if method == _BALANCE else b"".join(items)
 
 
 def write_answers(method: int, write: Write, done: TransfersDone | TransactionsDone) -> Sequence[bytes | Refusal]:

@@ -10,7 +10,7 @@ from bankd.core.ledger.commands import SubmitTransfers
 from bankd.core.versions import CLUSTER_VERSION_FIRST, CLUSTER_VERSION_NEWEST, Versions
 from bankd.errors import Refusal
 from bankd.pb import bank_pb2, ledger_pb2
-from bankd.wire.bundles import BUNDLED_BYTES_MAX, join_parts, read_part
+from bankd.wire.bundles import BUNDLED_BYTES_MAX, join_items, read_item
 from bankd.wire.methods import Method
 from bankd.wire.protobuf import varint
 from bankd.wire.requests import decode_request
@@ -47,11 +47,11 @@ def check_bundles(method, bodies, version=CLUSTER_VERSION_NEWEST):
     """Join what can be joined, and compare each bundle with its calls. Return how many calls were in valid bundles."""
     versions, bundles, joined = Versions(version, CLUSTER_VERSION_NEWEST), {}, 0
     for body in bodies:
-        if (found := read_part(method, body)) is not None:
+        if (found := read_item(method, body)) is not None:
             bundles.setdefault(found[0], []).append((body, found[1]))
     for calls in bundles.values():
         alone = [rows_of(method, body, versions) for body, _ in calls]
-        together = rows_of(*join_parts(method, [part for _, part in calls]), versions)
+        together = rows_of(*join_items(method, [item for _, item in calls]), versions)
         if together is None:
             assert None in alone, "valid calls were refused together"
         else:
@@ -83,14 +83,14 @@ def joined(fields):
     ],
 )
 def test_request_that_could_change_the_next_one_goes_alone(first, second):
-    assert read_part(TRANSFERS, joined(first)) is None
+    assert read_item(TRANSFERS, joined(first)) is None
     assert check_bundles(TRANSFERS, [joined(first), joined(second)]) == 0
 
 
 def test_calls_are_joined_only_with_those_that_have_the_same_columns():
     kinds = [{}, {"memo": b"m" * 200}, {"reference": b"r"}, {"memo": b"", "currency": b"EUR"}]
     bodies = [joined(row(b"%d" % number, varint(2**number), **kinds[number % 4])) for number in range(60)]
-    assert len({read_part(TRANSFERS, body)[0] for body in bodies}) == len(kinds)
+    assert len({read_item(TRANSFERS, body)[0] for body in bodies}) == len(kinds)
     assert check_bundles(TRANSFERS, bodies) == len(bodies)
 
 

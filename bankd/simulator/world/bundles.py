@@ -18,7 +18,7 @@ from bankd.core.replica.core import Replica
 from bankd.core.replica.effects import ReadDone, Result
 from bankd.errors import Refusal
 from bankd.simulator.world.network import ClientCall
-from bankd.wire.bundles import Part, join_parts, read_part
+from bankd.wire.bundles import Item, join_items, read_item
 from bankd.wire.methods import Method
 from bankd.wire.requests import Write, decode_request
 
@@ -29,23 +29,23 @@ def bundled(
     calls: Sequence[ClientCall], replica: Replica, send_alone: Callable[[ClientCall], None]
 ) -> Iterator[ClientCall]:
     """Yield one joined call for each group with the same method, shape and origin, and other calls unchanged."""
-    bundles = defaultdict[Hashable, dict[ClientCall, Part]](dict)
+    bundles = defaultdict[Hashable, dict[ClientCall, Item]](dict)
     for call in calls:
-        if (shape_and_part := read_part(call.method, call.body)) is None:
+        if (shape_and_item := read_item(call.method, call.body)) is None:
             yield call
         else:
-            shape, part = shape_and_part
-            bundles[call.method, shape, call.origin][call] = part
+            shape, item = shape_and_item
+            bundles[call.method, shape, call.origin][call] = item
     for bundle in bundles.values():
         group = [*bundle]
         yield _join(group, [*bundle.values()], replica, send_alone) if len(group) > 1 else group[0]
 
 
 def _join(
-    calls: Sequence[ClientCall], parts: Sequence[Part], replica: Replica, send_alone: Callable[[ClientCall], None]
+    calls: Sequence[ClientCall], items: Sequence[Item], replica: Replica, send_alone: Callable[[ClientCall], None]
 ) -> ClientCall:
-    method, body = join_parts(calls[0].method, parts)
-    split = partial(_balances, replica, parts) if method == Method.GET_BALANCE else partial(_outcomes, method, body)
+    method, body = join_items(calls[0].method, items)
+    split = partial(_balances, replica, items) if method == Method.GET_BALANCE else partial(_outcomes, method, body)
 
     def answer(result: Result) -> None:
         results = split_refusal(result, len(calls)) if isinstance(result, Refusal) else split(result)
@@ -67,7 +67,7 @@ def _outcomes(method: int, body: bytes, done: Result) -> Results:
     raise AssertionError(f"a bundle of writes was answered with {done}")
 
 
-def _balances(replica: Replica, accounts: Sequence[Part], _joined_result: Result) -> Results:
+def _balances(replica: Replica, accounts: Sequence[Item], _joined_result: Result) -> Results:
     """Read the balance of each call. This runs in the turn that answers the joined read, so it sees the same state."""
     index = replica.ledger.applied_index
     balances = replica.ledger.balances(accounts)

@@ -25,7 +25,7 @@ from bankd.server.auth.roles import Rights
 from bankd.server.node.io.replies import CallResult, Replies
 from bankd.server.node.replica_driver.node import Node
 from bankd.server.node.tasks.session import IncomingCall, Session
-from bankd.wire.bundles import Part, join_parts, read_part, transaction_answers, transfer_answers, write_answers
+from bankd.wire.bundles import Item, join_items, read_item, transaction_answers, transfer_answers, write_answers
 from bankd.wire.client_codec import decode_submit_transfers
 from bankd.wire.frames import RESPONSE, Frame
 from bankd.wire.methods import WRITES, Method
@@ -50,11 +50,11 @@ def offer(session: Session, call: IncomingCall, now_s: float, *, may_run_late: b
     bundle with calls that have other deadlines, and the bundle gets the latest of them.
     """
     replies, receiver = session.replies, session.node.receiver
-    shape_and_part = None if call.trace is not None or replies.congested else read_part(call.method, call.body)
-    if shape_and_part is None:
+    shape_and_item = None if call.trace is not None or replies.congested else read_item(call.method, call.body)
+    if shape_and_item is None:
         session.take(call, now_s)
         return
-    shape, part = shape_and_part
+    shape, item = shape_and_item
     rights = session.rights_now
     # Two `Rights` compare equal even if they name different callers. A write is recorded under its caller's name, so
     # the key must also have that name, `rights.caller`.
@@ -65,7 +65,7 @@ def offer(session: Session, call: IncomingCall, now_s: float, *, may_run_late: b
         bundle = receiver.bundles[key] = _Bundle(rights, now_s, [], [], [])
     bundle.sessions.append(session)
     bundle.calls.append(call)
-    bundle.parts.append(part)
+    bundle.items.append(item)
     receiver.bundled_bytes += len(call.body)
     if len(bundle.calls) >= BUNDLE_CALLS_MAX or receiver.bundled_bytes >= GATHERED_BYTES_MAX:
         receiver.admit_bundles()
@@ -79,7 +79,7 @@ class _Bundle:
     arrived_s: float
     sessions: list[Session]
     calls: list[IncomingCall]
-    parts: list[Part]  # what each call contributes to the joint request
+    items: list[Item]  # what each call contributes to the joint request
 
     def admit(self) -> None:
         """Admit the calls as one request, or else one by one."""
@@ -106,7 +106,7 @@ class _Bundle:
         #   before it answers, in case they were revoked meanwhile.
         # - For a write, a function that returns the rights with which all calls of the bundle arrived.
         get_rights = first.rights if first.rights is None or method not in WRITES else lambda: self.rights
-        joined_method, body = join_parts(method, self.parts)
+        joined_method, body = join_items(method, self.items)
         call_id = 0  # unused, because each call is answered under its own id
         latest_deadline_ms = max([call.deadline_ms for call in self.calls])
         joined = IncomingCall(joined_method, call_id, body, latest_deadline_ms)
@@ -193,7 +193,7 @@ class _SharedReplies(Replies):
         A call for an unknown account is resubmitted individually, which produces its error.
         """
         ledger, clock_ns = self._node.replica.ledger, self._node.replica.clock_ns
-        index, balances = ledger.applied_index, ledger.balances(self._bundle.parts, clock_ns)
+        index, balances = ledger.applied_index, ledger.balances(self._bundle.items, clock_ns)
         return [GO_ALONE if balance is None else encode_balance(balance, index) for balance in balances]
 
     def push_forwarded(self, method: int, call_id: int, answer: Frame) -> None:
@@ -207,12 +207,12 @@ class _SharedReplies(Replies):
 
     def push_response(self, method: int, call_id: int, body: bytes) -> None:
         """Split the leader's response, for `push_forwarded`. Raises ProtocolError if it does not fit the bundle."""
-        parts = self._bundle.parts
+        items = self._bundle.items
         if self._method == Method.SUBMIT_TRANSACTIONS:
-            self._answer_each(transaction_answers(parts, body))
+            self._answer_each(transaction_answers(items, body))
         else:
             assert self._method == Method.TRANSFER, "a follower bundles only the calls of gRPC, and forwards no read"
-            self._answer_each(transfer_answers(join_transfers(parts), decode_submit_transfers(body, len(parts))))
+            self._answer_each(transfer_answers(join_transfers(items), decode_submit_transfers(body, len(items))))
 
     def push_refusal(self, method: int, call_id: int, refusal: Refusal) -> None:
         self._answer_each(split_refusal(refusal, self.calls))
