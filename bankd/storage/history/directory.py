@@ -1,7 +1,7 @@
-"""Encode and decode the head, the directory and the footer of a history file, which say where its parts are.
+"""Encode and decode the head, the directory and the footer of a history file, which say where its extents are.
 
-The *parts* of a file are its blocks and its pages. The directory has the size, checksum and search keys of each part.
-format.py describes the whole file. This module does no I/O.
+The *extents* of a file are its blocks and its pages. The directory has the size, checksum and search keys of each
+extent. format.py describes the whole file. This module does no I/O.
 """
 
 from array import array
@@ -21,7 +21,7 @@ FORMATS: Final = (1, 2)  # a new format needs a new cluster version, because all
 MAGICS: Final[Mapping[RowKind, bytes]] = {RowKind.TRANSFERS: b"BANKHIS\n", RowKind.REQUESTS: b"BANKREQ\n"}
 BLOCK_BYTES_MAX: Final = 1792 << 10  # a block with the longest values in all columns has 1.6 MB
 DIRECTORY_BYTES_MAX: Final = 1 << 20  # the directory of a file with 262,144 transfers takes 40 KB
-PARTS_MAX: Final = 1 << 14  # 262,144 transfers have 512 blocks and as many pages
+EXTENTS_MAX: Final = 1 << 14  # 262,144 transfers have 512 blocks and as many pages
 _END_MAGIC: Final = b"HISTEND\n"
 _HEAD: Final = Struct("<8sIIQ")  # magic, format, number of rows, first row
 _FOOTER: Final = Struct("<II8s")  # size of the directory, CRC32C of head and directory, magic
@@ -30,14 +30,14 @@ FOOTER_BYTES: Final = _FOOTER.size
 
 
 @attrs.frozen(eq=False)
-class Parts:
+class Extents:
     """The offsets and checksums of the blocks, or of the pages of the table.
 
     For a block, `keys` and `second_keys` have the log index and the time of its first row. For a page, they have the
     account and the row of its first entry.
     """
 
-    begins: Sequence[int]  # the offset of each part, followed by the end of the last one
+    begins: Sequence[int]  # the offset of each extent, followed by the end of the last one
     crcs: Sequence[int]
     keys: Sequence[int]
     second_keys: Sequence[int]
@@ -47,8 +47,8 @@ class Parts:
 
 
 @attrs.define(eq=False)
-class PartsBuilder:
-    """Collects the fields of `Parts` while a file is written."""
+class ExtentsBuilder:
+    """Collects the fields of `Extents` while a file is written."""
 
     sizes: list[int] = attrs.field(factory=list)
     crcs: list[int] = attrs.field(factory=list)
@@ -112,8 +112,8 @@ class Directory:
     format: int
     first_row: int
     rows: int
-    blocks: Parts
-    pages: Parts
+    blocks: Extents
+    pages: Extents
     value_dates: ValueDates
 
 
@@ -121,7 +121,7 @@ def encode_head(kind: RowKind, format_: int, first_row: int, rows: int) -> bytes
     return _HEAD.pack(MAGICS[kind], format_, rows, first_row)
 
 
-def encode_end(head: bytes, blocks: PartsBuilder, pages: PartsBuilder, value_dates: ValueDatesBuilder) -> bytes:
+def encode_end(head: bytes, blocks: ExtentsBuilder, pages: ExtentsBuilder, value_dates: ValueDatesBuilder) -> bytes:
     """Return the directory and the footer."""
     _, format_, _, _ = _HEAD.unpack(head)
     directory = blocks.encode() + pages.encode() + (value_dates.encode() if format_ > 1 else b"")
@@ -148,9 +148,9 @@ def decode_directory(head: bytes, directory: bytes, footer: bytes, size_bytes: i
     kind = next((kind for kind in RowKind if MAGICS[kind] == magic), None)
     if kind is None or format_ not in FORMATS:
         raise ValueError(f"a history file of a format up to {max(FORMATS)}, not {format_}")
-    reader = ColumnReader(directory, PARTS_MAX)
-    blocks = _parts(reader, HEAD_BYTES)
-    pages = _parts(reader, blocks.begins[-1])
+    reader = ColumnReader(directory, EXTENTS_MAX)
+    blocks = _extents(reader, HEAD_BYTES)
+    pages = _extents(reader, blocks.begins[-1])
     if format_ > 1:
         dates = ValueDates(earliest=reader.numbers(), latest=reader.numbers())
     else:  # Format 1 has no value dates.
@@ -166,7 +166,7 @@ def decode_directory(head: bytes, directory: bytes, footer: bytes, size_bytes: i
     return Directory(kind, format_, first_row, rows, blocks, pages, dates)
 
 
-def _parts(reader: ColumnReader, begin: int) -> Parts:
+def _extents(reader: ColumnReader, begin: int) -> Extents:
     """Decode the directory's columns for the blocks or the pages. The first of them is at the file offset `begin`."""
     sizes, crcs, keys, second_keys = (reader.numbers().values() for _ in range(4))
     if not len(sizes) == len(crcs) == len(keys) == len(second_keys):
@@ -176,4 +176,4 @@ def _parts(reader: ColumnReader, begin: int) -> Parts:
     begins = array("Q", [begin])
     for size in sizes:
         begins.append(begins[-1] + size)
-    return Parts(begins, crcs, keys, second_keys)
+    return Extents(begins, crcs, keys, second_keys)

@@ -2,11 +2,11 @@
 
 format.py describes the file. Its directory has the offset of each block and page (`begins`), and two search keys:
 
-    part     `keys`                      `second_keys`
+    extent   `keys`                      `second_keys`
     block    its first log index         its first time
     page     its first entry's account   its first entry's row
 
-Each part is checked when it is read. A wrong checksum raises `SnapshotDamaged`, because history files are parts of
+Each extent is checked when it is read. A wrong checksum raises `SnapshotDamaged`, because history files are parts of
 snapshots. A file that merely cannot be read may be intact, and raises `HistoryUnreadable`. The directory is kept in
 memory: 40 KB for 262,144 transfers.
 """
@@ -25,7 +25,7 @@ from bankd.core.ledger.state.blocks import ROWS_MAX
 from bankd.errors import DiskFailed
 from bankd.storage.files.damage import damaged
 from bankd.storage.files.disk import Readable
-from bankd.storage.history.directory import FOOTER_BYTES, HEAD_BYTES, Parts, decode_directory, directory_bytes
+from bankd.storage.history.directory import FOOTER_BYTES, HEAD_BYTES, Extents, decode_directory, directory_bytes
 from bankd.storage.history.format import (
     HistoryBlock,
     RequestsBlock,
@@ -113,11 +113,11 @@ class HistoryReader:
 
     def transfer(self, row: int) -> SpilledTransfer:
         """Return one transfer. For several of one block, `block` is quicker."""
-        parts = self._directory.blocks
+        extents = self._directory.blocks
         number, in_block = divmod(row - self._directory.first_row, ROWS_MAX)
-        begin = parts.begins[number]
-        data = self.pread(parts.begins[number + 1] - begin, begin)
-        is_intact = crc32c(data) == parts.crcs[number]
+        begin = extents.begins[number]
+        data = self.pread(extents.begins[number + 1] - begin, begin)
+        is_intact = crc32c(data) == extents.crcs[number]
         transfer = decode_row(row, data, row - in_block, _layouts_of(self._cache_key)) if is_intact else None
         return transfer or self.block(row).transfer(row)  # The slow path also reports any damage.
 
@@ -149,7 +149,7 @@ class HistoryReader:
         pages = self._directory.pages
         yield from self._checked_blocks(decode_block, check_block)
         for number in range(len(pages)):
-            self._parts(pages, range(number, number + 1), lambda data, _: check_page(decode_page(data), rows))
+            self._extents(pages, range(number, number + 1), lambda data, _: check_page(decode_page(data), rows))
 
     def check_requests(self) -> None:
         """Check all values in a file of requests."""
@@ -193,10 +193,10 @@ class HistoryReader:
 
     def _blocks(self, row: int, count: int, decode: Callable[[bytes, int], T]) -> list[T]:
         """Read up to `count` blocks, from the one with this row. `decode` gets the bytes and the first row of each."""
-        parts = self._directory.blocks
+        extents = self._directory.blocks
         first = (row - self.first_row) // ROWS_MAX
-        numbers = range(first, min(first + count, len(parts)))
-        return self._parts(parts, numbers, lambda data, number: decode(data, self.first_row + number * ROWS_MAX))
+        numbers = range(first, min(first + count, len(extents)))
+        return self._extents(extents, numbers, lambda data, number: decode(data, self.first_row + number * ROWS_MAX))
 
     def first_row_at(self, time_ns: int) -> int:
         """Return the first row that was recorded at this time or later, or the row after the last one."""
@@ -231,7 +231,7 @@ class HistoryReader:
         stop = bisect_left(pages.second_keys, end, *account_pages)
         numbers = range(first, stop)
         for number in reversed(numbers) if newest_first else numbers:
-            [page] = self._parts(pages, range(number, number + 1), lambda data, _: decode_page(data))
+            [page] = self._extents(pages, range(number, number + 1), lambda data, _: decode_page(data))
             positions = page.entries_of(account, begin, end)
             for position in reversed(positions) if newest_first else positions:
                 yield page.rows[position], page.balances[position]
@@ -251,16 +251,16 @@ class HistoryReader:
         except DiskFailed as error:
             raise HistoryUnreadable(self.path, error) from error
 
-    def _parts(self, parts: Parts, numbers: range, decode: Callable[[bytes, int], T]) -> list[T]:
+    def _extents(self, extents: Extents, numbers: range, decode: Callable[[bytes, int], T]) -> list[T]:
         """Read and verify consecutive blocks or pages. `decode` gets the bytes and the number of each."""
-        offset = parts.begins[numbers.start]
+        offset = extents.begins[numbers.start]
         decoded = []
-        joined = self.pread(parts.begins[numbers.stop] - offset, offset)
+        joined = self.pread(extents.begins[numbers.stop] - offset, offset)
         for number in numbers:
-            begin, end = parts.begins[number], parts.begins[number + 1]
+            begin, end = extents.begins[number], extents.begins[number + 1]
             data = joined[begin - offset : end - offset]
-            if len(data) != end - begin or crc32c(data) != parts.crcs[number]:
-                raise damaged(self.path, begin, f"{end - begin} bytes with checksum {parts.crcs[number]:08x}")
+            if len(data) != end - begin or crc32c(data) != extents.crcs[number]:
+                raise damaged(self.path, begin, f"{end - begin} bytes with checksum {extents.crcs[number]:08x}")
             try:
                 decoded.append(decode(data, number))
             except ValueError as error:

@@ -11,7 +11,7 @@ from bankd.core.ledger.reads.conditions import KEY_COLUMNS
 from bankd.core.ledger.spilled import HistoryFile, RowKind
 from bankd.core.ledger.state.blocks import EntryRows, RequestRows, TransferRows
 from bankd.storage.history.account_table import EncodedPage, encode_array
-from bankd.storage.history.directory import PartsBuilder, ValueDatesBuilder, encode_end, encode_head
+from bankd.storage.history.directory import ExtentsBuilder, ValueDatesBuilder, encode_end, encode_head
 from bankd.storage.history.format import content_hash, encode_block, encode_requests
 from bankd.storage.history.store import HistoryStore
 
@@ -29,7 +29,7 @@ class HistoryWriter:
         self._draft = store.create("writing")
         self._head = encode_head(kind, format_, first_row, rows)
         self._hash = content_hash()
-        self._blocks, self._pages = PartsBuilder(), PartsBuilder()
+        self._blocks, self._pages = ExtentsBuilder(), ExtentsBuilder()
         self._value_dates = ValueDatesBuilder()
         self._has_references = False  # whether any row has a reference or a label, which need indexing
         self._encoded = [self._head]  # the bytes that `flush` has not written yet

@@ -10,7 +10,7 @@ from bankd.core.ledger.spilled import RowKind
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.storage.files.damage import SnapshotDamaged
 from bankd.storage.files.disk import BytesFile
-from bankd.storage.history.directory import HEAD_BYTES, MAGICS, PartsBuilder, ValueDatesBuilder, encode_end
+from bankd.storage.history.directory import HEAD_BYTES, MAGICS, ExtentsBuilder, ValueDatesBuilder, encode_end
 from bankd.storage.history.reader import HistoryReader
 from tests.core.ledger.bank import Bank, batch, create
 from tests.fuzz.targets import MIB, join, split
@@ -46,8 +46,8 @@ def seeds():
 def file_of(head, block, page):
     head, blocks, pages, dates = (
         head.ljust(HEAD_BYTES)[:HEAD_BYTES],
-        PartsBuilder(),
-        PartsBuilder(),
+        ExtentsBuilder(),
+        ExtentsBuilder(),
         ValueDatesBuilder(),
     )
     blocks.add(block, 1, 1)
