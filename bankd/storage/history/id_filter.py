@@ -4,7 +4,7 @@ With a filter for each segment in memory, most new ids are recognized as new wit
 
 A filter never misses a hash that was added, but has a few false positives. It is an array of blocks of eight 64-bit
 words. A hash chooses one block by its upper half, and sets one bit in each word there. So a look-up reads one line of
-the processor's cache, and each range of hashes can build its part of the filter independently.
+the processor's cache, and each range of hashes can build its shard of the filter independently.
 
 | bits for each hash | 8 | 13 | 16 | 20 | 24 |
 |---|---|---|---|---|---|
@@ -34,26 +34,26 @@ _MIXER: Final = 0x9E3779B97F4A7C15  # 2**64 divided by the golden ratio, as in F
 Hashes: TypeAlias = "npt.NDArray[np.uint64]"
 
 
-def encode_part(hashes: Hashes, number: int, parts: int, blocks: int) -> bytes:
-    """Return part `number` of a filter that has `blocks` blocks in `parts` equal parts.
+def encode_shard(hashes: Hashes, number: int, shards: int, blocks: int) -> bytes:
+    """Return shard `number` of a filter that has `blocks` blocks in `shards` equal shards.
 
-    `hashes` are all hashes that belong to this part, in any order.
+    `hashes` are all hashes that belong to this shard, in any order.
     """
-    part_blocks = blocks // parts
-    part = np.zeros((part_blocks, _WORDS), "<u8")
+    shard_blocks = blocks // shards
+    shard = np.zeros((shard_blocks, _WORDS), "<u8")
     if len(hashes):
         hashes = np.sort(hashes, kind="stable")
-        block_of_hash = _block_numbers(hashes >> np.uint64(32), blocks) - number * part_blocks
+        block_of_hash = _block_numbers(hashes >> np.uint64(32), blocks) - number * shard_blocks
         chosen = _chosen_bits(hashes)
         # The hashes are sorted, so those of one block are adjacent. `reduceat` ORs the masks of each such group.
         group_starts = np.flatnonzero(np.diff(block_of_hash, prepend=-1))
         for word in range(_WORDS):  # all at once would not fit into the processor's cache
-            part[block_of_hash[group_starts], word] = np.bitwise_or.reduceat(_masks(chosen[:, word]), group_starts)
-    return part.tobytes()
+            shard[block_of_hash[group_starts], word] = np.bitwise_or.reduceat(_masks(chosen[:, word]), group_starts)
+    return shard.tobytes()
 
 
 class Filter:
-    """A filter in memory. All its bits are clear until the caller copies the encoded parts into `data`."""
+    """A filter in memory. All its bits are clear until the caller copies the encoded shards into `data`."""
 
     def __init__(self, blocks: int) -> None:
         # Allocate one block too many, so that the filter can start at the boundary of a cache line.

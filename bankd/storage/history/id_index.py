@@ -34,7 +34,7 @@ import attrs
 
 from bankd.core.ledger.spilled import HistoryFile
 from bankd.storage.history.id_filter import possible_matches
-from bankd.storage.history.id_segment import Segment, parts_of
+from bankd.storage.history.id_segment import Segment, shards_of
 from bankd.storage.history.id_table import HASH_BYTES, Table, all_uuid7, hash_ids, short_hashes
 from bankd.values import late_numpy as np
 
@@ -161,9 +161,9 @@ class IdIndex:
 
         This blocks, and may raise SegmentUnusable.
         """
-        parts = parts_of(self.end_row)  # Read one range of hashes at a time, to bound the memory.
-        for number in range(parts if self.segments else 0):
-            ids = Table.merged([segment.part(number, parts) for segment in self.segments]).ids
+        shards = shards_of(self.end_row)  # Read one range of hashes at a time, to bound the memory.
+        for number in range(shards if self.segments else 0):
+            ids = Table.merged([segment.shard(number, shards) for segment in self.segments]).ids
             hashes = ids["hash"]  # sorted, so equal hashes are neighbours
             repeated = np.unique(hashes[1:][hashes[1:] == hashes[:-1]])
             for hash_ in repeated:

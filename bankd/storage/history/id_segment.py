@@ -7,10 +7,10 @@ An id is hashed to 16 bytes, its *long hash*. A link stores all of it, and the r
 the *short hash*.
 
 Only the filter and the directory are in memory. Hashes are spread evenly, so the table is cut into buckets by their
-highest bits, and a look-up reads one bucket of 3 to 6 KB. A segment is written part by part, and each part has its
-piece of the filter. So a merge takes the memory of one part, however large the segment is.
+highest bits, and a look-up reads one bucket of 3 to 6 KB. A segment is written in *shards*, each of which has one range
+of hashes, and its piece of the filter. So a merge takes the memory of one shard, however large the segment is.
 
-    part       up to 128 buckets · their piece of the filter
+    shard      up to 128 buckets · their piece of the filter
     ...
     directory  `_HEAD` · content id (16 bytes) and u64 size of each history file · u64 end of each bucket and piece ·
                u32 CRC32C of each
@@ -44,7 +44,7 @@ from bankd.core.ledger.spilled import HistoryFile, RowKind
 from bankd.errors import DiskFailed
 from bankd.storage.files.file_names import IDS_SUFFIX, REFERENCES_SUFFIX
 from bankd.storage.history.format import CONTENT_ID_BYTES, SUFFIXES
-from bankd.storage.history.id_filter import BLOCK_BYTES, Filter, encode_part
+from bankd.storage.history.id_filter import BLOCK_BYTES, Filter, encode_shard
 from bankd.storage.history.id_table import ID, ID_BYTES, LINK, LINK_BYTES, UUID_LETTERS, Table, edges, short_hashes
 from bankd.values import late_numpy as np
 
@@ -53,8 +53,8 @@ FORMAT: Final = 8  # a segment with another number is from another build, and is
 # their segments of references with FORMAT. They do not know this number, and so rebuild a segment that has it.
 FORMAT_WITH_LABELS: Final = 9
 BUCKET_RECORDS_MIN: Final = 256
-# With larger parts the allocator would unmap each array after use, and a merge would spend its time on page faults.
-PART_BUCKETS: Final = 128
+# With larger shards the allocator would unmap each array after use, and a merge would spend its time on page faults.
+SHARD_BUCKETS: Final = 128
 
 # format, files, first row, end row, records, buckets, blocks of the filter, the greatest UUIDv7 (zeros: none)
 _HEAD: Final = Struct(f"<2I3Q2I{UUID_LETTERS}s")
@@ -129,12 +129,12 @@ def is_indexed(file: HistoryFile, names: Iterable[str]) -> bool:
 class MergeInput(Protocol):
     """An input of a merge: a `Table` or a `Segment`."""
 
-    def part(self, number: int, parts: int) -> Table: ...
+    def shard(self, number: int, shards: int) -> Table: ...
 
 
-def parts_of(records: int) -> int:
-    """Return the number of parts for a segment with this many records. It is a power of two."""
-    return max(1, _buckets_of(records) // PART_BUCKETS)
+def shards_of(records: int) -> int:
+    """Return the number of shards for a segment with this many records. It is a power of two."""
+    return max(1, _buckets_of(records) // SHARD_BUCKETS)
 
 
 def _buckets_of(records: int) -> int:
@@ -144,19 +144,19 @@ def _buckets_of(records: int) -> int:
 
 
 def encode_segment(contents: Contents, sources: Sequence[MergeInput], filter_bits: int) -> Iterator[bytes]:
-    """Merge the sources into the bytes of a segment, and yield them part by part.
+    """Merge the sources into the bytes of a segment, and yield them shard by shard.
 
     `filter_bits` are the bits per record, or 0 for no filter. Raises SegmentUnusable if a source cannot be read.
     """
-    buckets, parts = _buckets_of(contents.records), parts_of(contents.records)
+    buckets, shards = _buckets_of(contents.records), shards_of(contents.records)
     total_filter_bits = contents.records * filter_bits
-    filter_blocks_per_part = -(-total_filter_bits // (8 * BLOCK_BYTES * parts))  # rounded up
-    filter_blocks = filter_blocks_per_part * parts
+    filter_blocks_per_shard = -(-total_filter_bits // (8 * BLOCK_BYTES * shards))  # rounded up
+    filter_blocks = filter_blocks_per_shard * shards
     sizes, crcs = array("I"), array("I")  # lists would take 10 MB for 30 million ids
-    for number in range(parts):
-        table = Table.merged([source.part(number, parts) for source in sources])
-        blocks = _encode_buckets(table, number * buckets // parts, buckets // parts, buckets)
-        blocks.append(encode_part(table.hashes(), number, parts, filter_blocks) if filter_bits else b"")
+    for number in range(shards):
+        table = Table.merged([source.shard(number, shards) for source in sources])
+        blocks = _encode_buckets(table, number * buckets // shards, buckets // shards, buckets)
+        blocks.append(encode_shard(table.hashes(), number, shards, filter_blocks) if filter_bits else b"")
         sizes.extend(map(len, blocks))
         crcs.extend(map(crc32c, blocks))
         yield b"".join(blocks)
@@ -215,8 +215,8 @@ class Segment:
         greatest = greatest.rstrip(b"\0").decode()
         self.contents: Final = Contents(files, first_row, end_row, records, greatest, of_references)
         self._name = self.contents.name
-        self._part_buckets = min(self._buckets, PART_BUCKETS)
-        filter_pieces = self._buckets // self._part_buckets
+        self._shard_buckets = min(self._buckets, SHARD_BUCKETS)
+        filter_pieces = self._buckets // self._shard_buckets
         blocks = self._buckets + filter_pieces
         self._ends = np.frombuffer(directory, "<u8", count=blocks, offset=ends_offset)
         self._crcs = np.frombuffer(directory, "<u4", count=blocks, offset=ends_offset + 8 * blocks)
@@ -227,11 +227,11 @@ class Segment:
         return int(self._ends[-1])
 
     def load_filter(self) -> None:
-        """Assemble the Bloom filter from its pieces. The last block of each part is one piece."""
+        """Assemble the Bloom filter from its pieces. The last block of each shard is one piece."""
         filter_ = Filter(self._filter_blocks)
         at = 0
         with self._opened() as file:
-            for number in range(self._part_buckets, len(self._ends), self._part_buckets + 1):
+            for number in range(self._shard_buckets, len(self._ends), self._shard_buckets + 1):
                 [piece] = self._read(file, number, number + 1)
                 filter_.data[at : at + len(piece)] = piece
                 at += len(piece)
@@ -264,13 +264,13 @@ class Segment:
         rows: list[int] = records["row"][records["hash"] == short_hashes(long_hash)[0]].tolist()
         return rows
 
-    def part(self, number: int, parts: int) -> Table:
-        """Divide all hashes into `parts` equal ranges, and read the records in range `number`.
+    def shard(self, number: int, shards: int) -> Table:
+        """Divide all hashes into `shards` equal ranges, and read the records in range `number`.
 
-        `parts` is a power of two, and need not be the number of parts in which this segment was written.
+        `shards` is a power of two, and need not be the number of shards in which this segment was written.
         """
-        first_bucket = number * self._buckets // parts
-        last_bucket = ((number + 1) * self._buckets - 1) // parts
+        first_bucket = number * self._buckets // shards
+        last_bucket = ((number + 1) * self._buckets - 1) // shards
         first_block = self._block_of(first_bucket)
         with self._opened() as file:
             blocks = self._read(file, first_block, self._block_of(last_bucket) + 1)
@@ -280,11 +280,11 @@ class Segment:
         links, ids = (b"".join(column) for column in zip(*buckets, strict=True))
         table = Table(np.frombuffer(ids, ID), np.frombuffer(links, LINK))
         # With more ranges than buckets, the one bucket that was read also holds other ranges.
-        return table if parts <= self._buckets else table.part(number, parts)
+        return table if shards <= self._buckets else table.shard(number, shards)
 
     def _block_of(self, bucket: int) -> int:
-        """Return the block number of a bucket. Each earlier part adds one block, its piece of the filter."""
-        return bucket + bucket // self._part_buckets
+        """Return the block number of a bucket. Each earlier shard adds one block, its piece of the filter."""
+        return bucket + bucket // self._shard_buckets
 
     def _block_for_hash(self, long_hash: bytes) -> int:
         """Return the block number of the bucket for a hash. The highest bits of the short hash select the bucket."""

@@ -93,10 +93,10 @@ class Table:
         ids, links = [table.ids for table in tables], [table.links for table in tables]
         return cls(_sorted(_joined(ids)), _sorted(_joined(links)))
 
-    def part(self, number: int, parts: int) -> Table:
-        """Divide all hashes into `parts` equal ranges, a power of two, and return the records in range `number`."""
-        ids_begin, ids_end = edges(self.ids, first=number, count=1, ranges=parts)
-        links_begin, links_end = edges(self.links, first=number, count=1, ranges=parts)
+    def shard(self, number: int, shards: int) -> Table:
+        """Divide all hashes into `shards` equal ranges, a power of two, and return the records in range `number`."""
+        ids_begin, ids_end = edges(self.ids, first=number, count=1, ranges=shards)
+        links_begin, links_end = edges(self.links, first=number, count=1, ranges=shards)
         return Table(self.ids[ids_begin:ids_end], self.links[links_begin:links_end])
 
     def hashes(self) -> Hashes:

@@ -300,7 +300,7 @@ class Indexer:
         segment.has_failed = False  # Read all of it again. A read that fails sets the flag again.
         with suppress(SegmentUnusable):
             for number in range(len(contents.files)):
-                yield from io_step(partial(segment.part, number, len(contents.files)))
+                yield from io_step(partial(segment.shard, number, len(contents.files)))
             yield from io_step(partial(_load_filters, [segment]))
         if not segment.has_failed:
             return
@@ -318,16 +318,16 @@ class Indexer:
             self._store.delete_segments([name for name in self._store.segment_names() if name not in used])
 
     def check(self, file: HistoryFile) -> None:
-        """Verify one part of the segment that covers this history file.
+        """Verify one shard of the segment that covers this history file.
 
-        A segment is read in as many parts as it has files, so checking all files covers the whole index.
+        A segment is read in as many shards as it has files, so checking all files covers the whole index.
 
         This call blocks. Raises SegmentUnusable.
         """
         for segment in self._segments():
             files = segment.contents.files
             if file in files:
-                segment.part(files.index(file), len(files))  # Reading a part verifies it.
+                segment.shard(files.index(file), len(files))  # Reading a shard verifies it.
 
     def _segments(self) -> Iterator[Segment]:
         return (segment for index in self._indexes.values() for segment in index.segments)

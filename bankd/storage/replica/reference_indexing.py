@@ -30,7 +30,7 @@ from bankd.storage.history.store import HistoryStore
 from bankd.storage.replica.jobs import Work, io_step
 from bankd.storage.replica.segment_drafts import SegmentDraft
 
-MERGED_FILES: Final = 16  # It must be a power of two, because `check` divides a segment into that many parts.
+MERGED_FILES: Final = 16  # It must be a power of two, because `check` divides a segment into that many shards.
 BLOCKS_STEP: Final = 32  # read from a history file at once: about a megabyte
 
 _DRAFT: Final = "indexing-references"
@@ -66,13 +66,13 @@ class ReferenceIndexer:
         return files_read
 
     def check(self, file: HistoryFile) -> None:
-        """Verify a part of this file's segment, so that checking all files covers the whole index.
+        """Verify a shard of this file's segment, so that checking all files covers the whole index.
 
         Unlike `update`, this is a blocking call. Raises SegmentUnusable.
         """
         if (segment := self.index.segment_of(file)) is not None:
             files = segment.contents.files
-            segment.part(files.index(file), parts=len(files))  # Reading a part verifies it.
+            segment.shard(files.index(file), shards=len(files))  # Reading a shard verifies it.
 
     def _reconcile_with_disk(self, groups: Sequence[tuple[HistoryFile, ...]]) -> None:
         """Forget the segments that are damaged, gone or outdated, open those that fit, and delete all others."""
@@ -123,7 +123,7 @@ class ReferenceIndexer:
         segments = [*dict.fromkeys(filter(None, map(self.index.segment_of, group)))]
         if len(segments) == len(group):
             draft = yield from self._begin(Contents.joined([segment.contents for segment in segments]), segments)
-            yield from draft.write(files=len(group))  # Unlike `finish`, this pauses between the parts.
+            yield from draft.write(files=len(group))  # Unlike `finish`, this pauses between the shards.
             self.index.add((yield from draft.finish()))
             yield from io_step(partial(self._store.delete_segments, [segment.contents.name for segment in segments]))
 

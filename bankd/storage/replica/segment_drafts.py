@@ -1,7 +1,7 @@
 """Write an index segment (storage/history/id_segment.py) incrementally, as a background job that can pause.
 
-A segment is encoded in parts, each for one range of hashes, so a large merge can be spread over time. Call `begin`,
-then `write` any number of times, and then `finish` or `abandon`.
+A segment is encoded shard by shard, so a large merge can be spread over time. Call `begin`, then `write` any number of
+times, and then `finish` or `abandon`.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -13,7 +13,7 @@ import attrs
 from bankd.errors import DiskFailed
 from bankd.storage.files.pending_file import PendingFile
 from bankd.storage.history.id_index import filter_bits
-from bankd.storage.history.id_segment import Contents, MergeInput, Segment, SegmentUnusable, encode_segment, parts_of
+from bankd.storage.history.id_segment import Contents, MergeInput, Segment, SegmentUnusable, encode_segment, shards_of
 from bankd.storage.history.store import HistoryStore
 from bankd.storage.replica.jobs import Work, io_step, long_pause
 
@@ -30,8 +30,8 @@ class SegmentDraft:
     contents: Contents  # which history files the segment covers
     _store: HistoryStore
     _file: PendingFile
-    _parts: Iterator[bytes]  # encodes each part on demand, and finally the segment's table of contents
-    _parts_left: int
+    _shards: Iterator[bytes]  # encodes each shard on demand, and finally the segment's table of contents
+    _shards_left: int
 
     @classmethod
     def begin(
@@ -41,37 +41,37 @@ class SegmentDraft:
         file = yield from io_step(lambda: store.create(name))
         # A segment indexes either ids or references. Only a segment of ids has a Bloom filter.
         filter_bits_per_record = 0 if contents.of_references else filter_bits(contents.files)
-        parts = encode_segment(contents, sources, filter_bits_per_record)
-        return cls(contents, store, file, parts, parts_left=parts_of(contents.records))
+        shards = encode_segment(contents, sources, filter_bits_per_record)
+        return cls(contents, store, file, shards, shards_left=shards_of(contents.records))
 
     @property
     def is_whole(self) -> bool:
-        return not self._parts_left
+        return not self._shards_left
 
     def write(self, files: int) -> Work[None]:
-        """Write the next parts, about `files` history files' worth of ids, with a pause after each part.
+        """Write the next shards, about `files` history files' worth of ids, with a pause after each shard.
 
         All nodes merge at the same time. Without pauses, that would raise the latency of calls.
         """
-        total_parts = parts_of(self.contents.records)
+        total_shards = shards_of(self.contents.records)
         total_files = len(self.contents.files)
-        parts = (total_parts * files + total_files - 1) // total_files  # rounded up
-        for _ in range(min(parts, self._parts_left)):
-            yield from self._write_part()
+        shards = (total_shards * files + total_files - 1) // total_files  # rounded up
+        for _ in range(min(shards, self._shards_left)):
+            yield from self._write_shard()
             yield long_pause
 
     def finish(self) -> Work[Segment]:
         """Write what is left without a pause, and give the segment its name."""
-        while self._parts_left:
-            yield from self._write_part()
+        while self._shards_left:
+            yield from self._write_shard()
         return (yield from self._attempt(self._publish))
 
     def abandon(self) -> Work[None]:
         yield from io_step(self._file.abandon)
 
-    def _write_part(self) -> Work[None]:
+    def _write_shard(self) -> Work[None]:
         yield from self._attempt(self._append_next)
-        self._parts_left -= 1
+        self._shards_left -= 1
 
     def _attempt(self, call: Callable[[], T]) -> Work[T]:
         """Run a blocking call, and delete the draft if it fails."""
@@ -82,12 +82,12 @@ class SegmentDraft:
             raise
 
     def _append_next(self) -> None:
-        self._file.append_in_pieces(next(self._parts))
+        self._file.append_in_pieces(next(self._shards))
 
     def _publish(self) -> Segment:
         name = self.contents.name
         first = self.contents.files[0]
-        self._append_next()  # the table of contents, which follows the last part
+        self._append_next()  # the table of contents, which follows the last shard
         self._file.publish(name)
         open_file = partial(self._store.open_segment, name)
         return Segment(open_file, first.kind, first.number, of_references=self.contents.of_references)

@@ -12,7 +12,7 @@ from bankd.core.ledger.state.blocks import EntryRows, TransferRows
 from bankd.errors import DiskFull
 from bankd.storage.history import id_segment
 from bankd.storage.history.format import file_name
-from bankd.storage.history.id_filter import BLOCK_BYTES, Filter, encode_part, possible_matches
+from bankd.storage.history.id_filter import BLOCK_BYTES, Filter, encode_shard, possible_matches
 from bankd.storage.history.id_index import Found, filter_bits
 from bankd.storage.history.id_segment import SegmentUnusable
 from bankd.storage.history.store import HistoryStore
@@ -31,9 +31,9 @@ ROWS = 40
 
 @pytest.fixture(autouse=True)
 def small(monkeypatch):
-    """A few files fill several buckets and parts."""
+    """A few files fill several buckets and shards."""
     monkeypatch.setattr(id_segment, "BUCKET_RECORDS_MIN", 8)
-    monkeypatch.setattr(id_segment, "PART_BUCKETS", 2)
+    monkeypatch.setattr(id_segment, "SHARD_BUCKETS", 2)
 
 
 @attrs.define(eq=False, slots=False)
@@ -446,9 +446,9 @@ def test_a_filter_names_each_hash_that_was_added_and_as_few_others_as_its_table_
     draw = np.random.default_rng(3)
     added, others = (draw.integers(0, 2**64, 10_000, dtype=np.uint64) for _ in range(2))
     blocks = len(added) * bits // (8 * BLOCK_BYTES * 4) * 4
-    parts = [encode_part(added[added >> np.uint64(62) == part], part, 4, blocks) for part in range(4)]
+    shards = [encode_shard(added[added >> np.uint64(62) == shard], shard, 4, blocks) for shard in range(4)]
     filter_ = Filter(blocks)
-    filter_.data[:] = b"".join(parts)
+    filter_.data[:] = b"".join(shards)
     assert possible_matches([filter_], added) == [[*range(len(added))]]
     [named] = possible_matches([filter_], others)
     assert len(named) <= named_max
