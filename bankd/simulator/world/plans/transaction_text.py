@@ -5,10 +5,10 @@
     submit tx s1 transfer a1 a3 5 up_to transfer a2 a3 5 continues update a1 spend_until=1700000009000000000
     ask sums stale prefix=a system
 
-A `submit` consists of *parts*: `tx` headers and legs. Each part begins with its kind and the words that it always has.
-Its other values follow under the names that they have in proto/ledger.proto: a switch by its name alone, each label as
-`name.KEY=VALUE`, the rest as `name=VALUE`.
-Velocity limits are as rows store them: `none`, or each as DIRECTION,PERIOD,OFFSET,AMOUNT,COUNT with `;` between.
+A `submit` consists of *clauses*: `tx` headers and legs. Each clause begins with its kind and the words that it always
+has. Its other values follow under the names that they have in proto/ledger.proto: a switch by its name alone, each
+label as `name.KEY=VALUE`, the rest as `name=VALUE`. Velocity limits are as rows store them: `none`, or each as
+DIRECTION,PERIOD,OFFSET,AMOUNT,COUNT with `;` between.
 
 A node adds `caller` and `unforced` after it has checked a caller's rights. `caller` is the caller's name. `unforced`
 names an account that the caller does not manage, so `force` does not skip that account's rules. The history of calls
@@ -47,8 +47,8 @@ TEXTS: Final = ("memo", "reference", "value_date")
 SETTINGS: Final = ("floor", "ceiling", "state", "account_labels", "velocity", "spend_until")
 OF_CHAINS: Final = ("continues", "at_most")
 PAYMENT: Final = ("SOURCE", "TARGET", "AMOUNT")
-# For each part of a call: the words that it always has, and the values that it may have.
-PARTS: Final[Mapping[str, tuple[Sequence[str], Sequence[str]]]] = {
+# For each clause of a call: the words that it always has, and the values that it may have.
+CLAUSES: Final[Mapping[str, tuple[Sequence[str], Sequence[str]]]] = {
     "tx": (("TX-ID",), (*TEXTS, "labels")),
     "transfer": (PAYMENT, ("currency", "reverses", "up_to", "sweep", "force", "to_ceiling", *OF_CHAINS, *TEXTS)),
     "hold": (PAYMENT, ("currency", "up_to", "force", "expires_in_ms", "never_expires", *OF_CHAINS, *TEXTS)),
@@ -104,17 +104,17 @@ def value_words(values: Mapping[str, Any]) -> Iterator[str]:
 def read_submit(given: Sequence[str]) -> Submit:
     """Parse the words after `submit`. Raises WordInvalid."""
     rest = deque(given)
-    origin = _until_next_part(rest)
+    origin = _until_next_clause(rest)
     unforced = [word for word in origin if word.startswith("unforced=")]
     origin_values = read_values("submit", [word for word in origin if word not in unforced], ("caller", "unforced"))
     drafts: list[tuple[TxId, list[Leg], dict[str, Any]]] = []  # the id, legs and values of each transaction
     while rest:
         kind = rest.popleft()
-        required, names = PARTS[kind]
+        required, names = CLAUSES[kind]
         if len(rest) < len(required):
             raise WordInvalid(f"{kind} needs {' '.join(required)}")
         fixed = [words.read_name(rest.popleft()) for _ in required]
-        values = read_values(kind, _until_next_part(rest), names)
+        values = read_values(kind, _until_next_clause(rest), names)
         if kind == "tx":
             drafts.append((TxId(fixed[0]), [], values))
         elif drafts:
@@ -127,9 +127,9 @@ def read_submit(given: Sequence[str]) -> Submit:
     return Submit(transactions, origin_values.get("caller", ""), accounts)
 
 
-def _until_next_part(rest: deque[str]) -> list[str]:
+def _until_next_clause(rest: deque[str]) -> list[str]:
     taken = []
-    while rest and rest[0] not in PARTS:
+    while rest and rest[0] not in CLAUSES:
         taken.append(rest.popleft())
     return taken
 
@@ -143,7 +143,7 @@ def _leg(kind: LegKind, fixed: Sequence[str], values: dict[str, Any]) -> Leg:
 
 
 def read_values(kind: str, given: Sequence[str], names: Collection[str]) -> dict[str, Any]:
-    """Read the values of one part of a call, which may have those with these `names`."""
+    """Read the values of one clause of a call, which may have those with these `names`."""
     values: dict[str, Any] = {}
     for word in given:
         left, equals, text = word.partition("=")
