@@ -40,7 +40,7 @@ from bankd.types import DirectoryId, LogIndex, NodeId, Term
 EMPTY_READY = Ready()
 # After the leader's process has ended, the election timeout is divided by this. That still leaves a candidate many
 # round trips to win.
-QUICK_ELECTION_PART: Final = 4
+QUICK_ELECTION_DIVISOR: Final = 4
 # A voter may need two writes before it can answer: one for the new term, and one for its vote.
 VOTER_WRITES: Final = 2
 VOTE_WAIT_TIMEOUTS_MAX: Final = 3  # how many election timeouts a slow disk may add to a candidate's wait for votes
@@ -261,7 +261,7 @@ class State:
 
     @property
     def _quick_election_ticks(self) -> int:
-        return max(self.options.election_ticks // QUICK_ELECTION_PART, 1)
+        return max(self.options.election_ticks // QUICK_ELECTION_DIVISOR, 1)
 
     def _draw_election_timeout(self) -> int:
         is_quick = self.leader_id is None and self.now_tick < self.quick_until_tick

@@ -48,7 +48,7 @@ OPEN_BYTES_MAX: Final = 256 * 2**20  # the memory limit for the metadata and par
 # A host may hold this many times the memory that is still free. So a lone host, such as a proxy, can get 8/9 of the
 # budget, and the rest stays free for other hosts.
 HOST_SHARE: Final = 8
-UNTRUSTED_PART: Final = 2  # Untrusted calls get their own memory: the limit for other calls, divided by this.
+UNTRUSTED_DIVISOR: Final = 2  # Untrusted calls get their own memory: the limit for other calls, divided by this.
 UNSENT_BYTES_MAX: Final = 2**20  # the most that a streaming call may buffer for a slow client
 # The limit for a status message. Percent-encoding can make it 12 times as long, and it must fit into a 16 KiB frame.
 MESSAGE_CHARS_MAX: Final = 500
@@ -467,7 +467,7 @@ class Call(Stream):
             free_bytes = service.open_bytes_max - service.open_bytes
         else:
             host_bytes = self.host.untrusted_bytes
-            free_bytes = service.open_bytes_max // UNTRUSTED_PART - service.untrusted_bytes
+            free_bytes = service.open_bytes_max // UNTRUSTED_DIVISOR - service.untrusted_bytes
         if host_bytes <= HOST_SHARE * free_bytes:
             return True
         self.fail(service.no_room)

@@ -47,7 +47,7 @@ FaultOnMachine = (
     Crash | Freeze | SlowDisk | HungDisk | FullDisk | FailingDisk | Rot | OlderCopy | Wipe | Upgrade | Downgrade
 )  # fmt: skip
 # A node that notices low space does so a quarter of the fault's duration before its disk is full.
-NOTICED_PART: Final = 4
+NOTICED_DIVISOR: Final = 4
 
 
 class Faults:
@@ -144,7 +144,7 @@ class Faults:
     def _fill_up(self, node: Machine, for_ns: int, *, noticed: bool) -> None:
         if noticed:
             node.report_space(enough=False)
-        self._queue.after(for_ns // NOTICED_PART if noticed else 0, _set_full, node, True)
+        self._queue.after(for_ns // NOTICED_DIVISOR if noticed else 0, _set_full, node, True)
         self._queue.after(for_ns, _set_full, node, False)
         self._queue.after(for_ns, node.report_space, True)
 
