@@ -135,7 +135,10 @@ class Answers:
             case ChangeCall(), MembershipReport():
                 return self._check_change(node, result)
             case UpgradeCall(), ClusterVersion(version=version, index=index):
-                if index > node.commit_index or self._cluster.chain.configuration_at(index).members.version != version:
+                if (
+                    index > node.commit_index
+                    or self._cluster.committed_log.configuration_at(index).members.version != version
+                ):
                     return "S1", f"says that the cluster has version {version}, by entry {index}"
                 return None
             case call, _:
@@ -145,7 +148,7 @@ class Answers:
         index = waiting.index
         if not index:
             return "S1", f"answers a write that it put into no entry: {result}"
-        if index > node.applied_index or not self._cluster.chain.has(index, waiting.term):
+        if index > node.applied_index or not self._cluster.committed_log.has(index, waiting.term):
             return "S1", f"answers a write whose entry {index}@{waiting.term} is not applied: {result}"
         expected = self._bank.outcomes[index][waiting.place]
         if not is_same_outcome(result, expected):
@@ -202,7 +205,7 @@ class Answers:
 
     def _check_change(self, node: NodeRecord, report: MembershipReport) -> Wrong:
         """Check that a change that is reported as done is committed, and has left the joint configuration."""
-        members = self._cluster.chain.configuration_at(report.index).members
+        members = self._cluster.committed_log.configuration_at(report.index).members
         reported = frozenset(report.voters), frozenset(report.learners)
         matches_log = reported == (members.voters, members.learners) and not members.voters_outgoing
         if report.is_done and (report.index > node.commit_index or not matches_log):

@@ -62,7 +62,7 @@ class Checkers:
         self._plan = plan
         self._cluster = cluster = ClusterRecord(plan)
         self._bank = Bank()
-        self._logs = Logs(cluster.chain)
+        self._logs = Logs(cluster.committed_log)
         self._elections = Elections(cluster)
         self._membership = MembershipChanges(cluster)
         self._versions = Versions(plan, cluster)
@@ -96,7 +96,7 @@ class Checkers:
     @property
     def committed(self) -> int:
         """How many entries are committed."""
-        return len(self._cluster.chain)
+        return len(self._cluster.committed_log)
 
     def _node(self, now_ns: int, name: NodeId) -> NodeRecord:
         """Advance the checkers' time to `now_ns`, and return their record of this node."""

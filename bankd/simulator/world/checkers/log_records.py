@@ -1,4 +1,4 @@
-"""The logs as the checkers record them: the chain of committed entries, and the log of each node.
+"""The logs as the checkers record them: the committed log, and the log of each node.
 
 Configurations are read from the entries. Each node uses the newest one in its log, committed or not. The cluster
 version never decreases along the log (S5 in docs/reference/guarantees.md). Old releases write configurations without a
@@ -57,8 +57,8 @@ def name(entry: Entry) -> str:
     return f"{entry.index}@{entry.term}"
 
 
-class Chain(list[Entry]):
-    """The committed entries of the cluster, never compacted. The entry with log index i is `chain[i - 1]`."""
+class CommittedLog(list[Entry]):
+    """The committed entries of the cluster, never compacted. The entry with log index i is `committed_log[i - 1]`."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -91,15 +91,17 @@ class Chain(list[Entry]):
 class Log:
     """The entries of one node after its base index. A snapshot has replaced the earlier ones.
 
-    Up to the base, the log equals the committed chain; the checkers in logs.py and disks.py verify that.
+    Up to the base, the log equals the committed log; the checkers in logs.py and disks.py verify that.
     """
 
-    __slots__ = ("_chain", "_configurations", "_entries", "base_index")
+    __slots__ = ("_committed_log", "_configurations", "_entries", "base_index")
 
-    def __init__(self, chain: Chain, base_index: LogIndex = LogIndex(0), entries: Iterable[Entry] = ()) -> None:
-        self._chain = chain
+    def __init__(
+        self, committed_log: CommittedLog, base_index: LogIndex = LogIndex(0), entries: Iterable[Entry] = ()
+    ) -> None:
+        self._committed_log = committed_log
         self._entries = list(entries)
-        self._configurations = _configurations_in(self._entries, chain.configuration_at(base_index))
+        self._configurations = _configurations_in(self._entries, committed_log.configuration_at(base_index))
         self.base_index = base_index
 
     @property
@@ -114,7 +116,7 @@ class Log:
         """The term at `index`, which is not beyond the last entry."""
         if index > self.base_index:
             return self._entries[index - self.base_index - 1].term
-        return self._chain[index - 1].term if index else Term(0)
+        return self._committed_log[index - 1].term if index else Term(0)
 
     def has(self, index: LogIndex, term: Term) -> bool:
         """Whether the log has this entry.
@@ -128,23 +130,25 @@ class Log:
         base = self.base_index
         if after >= base:
             return self._entries[after - base : to - base]
-        return [*self._chain[after : min(base, to)], *self._entries[: max(to - base, 0)]]
+        return [*self._committed_log[after : min(base, to)], *self._entries[: max(to - base, 0)]]
 
     @property
     def newest(self) -> LoggedConfiguration:
         """The newest configuration, which is the one that this node uses."""
-        return self._configurations[-1] if self._configurations else self._chain.configuration_at(self.base_index)
+        return (
+            self._configurations[-1] if self._configurations else self._committed_log.configuration_at(self.base_index)
+        )
 
     def configurations_since(self, index: LogIndex) -> list[LoggedConfiguration]:
         """The configurations that were logged at `index` or later. Of those up to the base, only the last counts."""
-        configurations = (self._chain.configuration_at(self.base_index), *self._configurations)
+        configurations = (self._committed_log.configuration_at(self.base_index), *self._configurations)
         return [logged for logged in configurations if logged.index >= index]
 
     def version_at(self, index: LogIndex) -> int:
         """The cluster version of an entry at `index`, which is in this log."""
         before = (logged for logged in reversed(self._configurations) if logged.index <= index)
-        from_chain = self._chain.configuration_at(min(index, self.base_index))
-        return next(before, from_chain).members.version
+        from_committed_log = self._committed_log.configuration_at(min(index, self.base_index))
+        return next(before, from_committed_log).members.version
 
     def write(self, persist: Persist) -> None:
         """Apply a write: its first entry replaces everything from there on, and a base replaces the whole log."""
@@ -164,8 +168,8 @@ class Log:
         self.base_index = index
 
     def replaced(self, base_index: LogIndex, entries: Iterable[Entry]) -> "Log":
-        """Return a new log with these entries, on the same chain."""
-        return Log(self._chain, base_index, entries)
+        """Return a new log with these entries, on the same committed log."""
+        return Log(self._committed_log, base_index, entries)
 
     def copy(self) -> "Log":
         return self.replaced(self.base_index, self._entries)

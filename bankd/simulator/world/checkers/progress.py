@@ -108,7 +108,7 @@ class Progress:
         """
         if self._reads_wanted and not self._has_read:
             raise Violation("V1", "no linearizable read was answered after everything was repaired")
-        length = len(self._cluster.chain)  # the number of committed entries
+        length = len(self._cluster.committed_log)  # the number of committed entries
         for node in nodes:
             if not node.commit_index == node.applied_index == length:
                 text = f"has committed {node.commit_index} and applied {node.applied_index} of {length} at the end"

@@ -3,8 +3,8 @@
 The records are built from what a node wrote, and from what its disk reported as durable. None of this is taken from the
 replica, so the checkers can detect a replica that is wrong about its own state.
 
-The *chain* is the list of all committed entries, so index i is `chain[i - 1]`. The plan can make a node lose data, by a
-flipped bit (`Rot`), an `OlderCopy` of its directory, or a `Wipe`. A leader must then refill the node.
+`committed_log` lists all committed entries, so index i is `committed_log[i - 1]`. The plan can make a node lose data,
+by a flipped bit (`Rot`), an `OlderCopy` of its directory, or a `Wipe`. A leader must then refill the node.
 """
 
 from bisect import bisect_left
@@ -18,7 +18,7 @@ from bankd.core.ledger.spilled import HistoryFile
 from bankd.core.raft.messages import Configuration, Entry, EntryType, HardState, SnapshotRef
 from bankd.core.raft.ready import Persist
 from bankd.core.versions import CLUSTER_VERSION_FIRST
-from bankd.simulator.world.checkers.log_records import Chain, Log, is_quorum
+from bankd.simulator.world.checkers.log_records import CommittedLog, Log, is_quorum
 from bankd.simulator.world.plans.plan import OlderCopy, Plan, Rot, Wipe
 from bankd.types import DirectoryId, LogIndex, NodeId, Term
 
@@ -42,13 +42,13 @@ class Violation(Exception):
 
 @attrs.frozen(eq=False)
 class DiskContent:
-    """The content of a disk at one time: a log, and a snapshot that covers the chain up to `covered_index`."""
+    """The content of a disk at one time: a log, and a snapshot that covers the committed log up to `covered_index`."""
 
     log: Log
     covered_index: LogIndex
 
-    def has(self, index: LogIndex, term: Term, chain: Chain) -> bool:
-        return self.log.has(index, term) or (index <= self.covered_index and chain[index - 1].term == term)
+    def has(self, index: LogIndex, term: Term, committed_log: CommittedLog) -> bool:
+        return self.log.has(index, term) or (index <= self.covered_index and committed_log[index - 1].term == term)
 
 
 @attrs.define(eq=False)
@@ -128,19 +128,19 @@ class ClusterRecord:
 
     def __init__(self, plan: Plan) -> None:
         self.now_ns = 0
-        self.chain = Chain()  # only the checker in commits.py appends to it
-        self.nodes = {name: NodeRecord(name, Log(self.chain), Log(self.chain)) for name in plan.nodes}
+        self.committed_log = CommittedLog()  # only the checker in commits.py appends to it
+        self.nodes = {name: NodeRecord(name, Log(self.committed_log), Log(self.committed_log)) for name in plan.nodes}
         self._plan = plan
 
     @property
     def members(self) -> Configuration:
         """The newest committed configuration."""
-        return self.chain.newest.members
+        return self.committed_log.newest.members
 
     @property
     def possible_members(self) -> list[Configuration]:
         """All configurations that a possible leader may be using."""
-        newest = self.chain.newest
+        newest = self.committed_log.newest
         others = [node.log.newest for node in self.nodes.values() if node.log.newest.index > newest.index]
         return [newest.members, *(logged.members for logged in others)]
 
@@ -161,27 +161,27 @@ class ClusterRecord:
 
     def is_durable(self, node: NodeRecord, index: LogIndex, term: Term) -> bool:
         """Whether a node has this entry on its disk, in its log or covered by a snapshot."""
-        return node.durable.has(index, term) or node.content.has(index, term, self.chain)
+        return node.durable.has(index, term) or node.content.has(index, term, self.committed_log)
 
     def holders(self, entry: Entry) -> list[NodeId]:
         """Return the nodes that count as having this entry on their disks."""
         return [
             node.name
             for node in self.nodes.values()
-            if any(content.has(entry.index, entry.term, self.chain) for content in node.counted)
+            if any(content.has(entry.index, entry.term, self.committed_log) for content in node.counted)
         ]
 
     def reach(self, content: DiskContent) -> int:
-        """Return the index up to which a disk holds the chain without a gap."""
+        """Return the index up to which a disk holds the committed log without a gap."""
         log = content.log
         covered = max(content.covered_index, 1)  # Every node has the first entry, even without a snapshot.
         if log.base_index > covered:  # There is a gap between the snapshot and the log.
             return covered
-        indexes = range(covered, min(log.last_index, len(self.chain)) + 1)
-        # Once a log differs from the chain, all its later entries differ, too (logs.py checks that). So a binary search
-        # finds the first mismatch.
+        indexes = range(covered, min(log.last_index, len(self.committed_log)) + 1)
+        # Once a log differs from the committed log, all its later entries differ, too (logs.py checks that). So a
+        # binary search finds the first mismatch.
         matching_count = bisect_left(
-            indexes, True, key=lambda index: not log.has(LogIndex(index), self.chain[index - 1].term)
+            indexes, True, key=lambda index: not log.has(LogIndex(index), self.committed_log[index - 1].term)
         )
         return covered + max(matching_count - 1, 0)  # The count includes the entry at `covered` itself.
 

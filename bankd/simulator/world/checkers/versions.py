@@ -114,7 +114,7 @@ class Versions:
     def applied(self, node: NodeRecord, before: LogIndex) -> None:
         """Check that a node's release can read the entries after `before`, which the node has just applied."""
         if node.version_max < self._highest_written:
-            for entry in self._cluster.chain[before : node.applied_index]:
+            for entry in self._cluster.committed_log[before : node.applied_index]:
                 # The second byte of a command entry is its cluster version.
                 if entry.type is EntryType.COMMANDS and entry.body[1] > node.version_max:
                     text = (
@@ -142,7 +142,7 @@ class Versions:
         That can be expected only if no membership change is in progress, and all members are `healthy`: they run and
         have lost nothing.
         """
-        newest = self._cluster.chain.newest.members
+        newest = self._cluster.committed_log.newest.members
         is_possible = self._raises_version and newest.members <= set(healthy) and not newest.voters_outgoing
         if is_possible and newest.version < CLUSTER_VERSION_NEWEST:
             raise Violation(

@@ -172,7 +172,7 @@ class LogCompaction:
 
     def _counts(self, index: LogIndex) -> tuple[int, int, int, int]:
         """Return the four counts of `_is_history_milestone`. They are 0 until the cluster version has history files."""
-        if index == 0 or self._cluster.chain.configuration_at(index).members.version < HISTORY_SINCE:
+        if index == 0 or self._cluster.committed_log.configuration_at(index).members.version < HISTORY_SINCE:
             return 0, 0, 0, 0
         counts = self._bank.counts[index]
         holds_ended = counts.holds_placed - counts.holds_open

@@ -3,7 +3,7 @@
 Two logs match if the same term at an index implies equal entries up to there. The checker remembers every entry that a
 node ever wrote by its index and term, with the term before it. A node that writes the same index and term must write
 the same bytes after the same term. By induction the logs are then equal up to there (paper 5.3, log matching), so whole
-logs never need to be compared. A log that begins after a snapshot must begin in the chain of committed entries.
+logs never need to be compared. A log that begins after a snapshot must begin in the committed log.
 
 A node may replace a committed entry if it had not yet reached the term of the leader that committed it. Such a node did
 not count towards the commit, and may still follow an older leader for a moment.
@@ -18,14 +18,14 @@ import attrs
 
 from bankd.core.raft.messages import Entry, EntryType, SnapshotRef
 from bankd.core.raft.ready import Persist
-from bankd.simulator.world.checkers.log_records import Chain, name
+from bankd.simulator.world.checkers.log_records import CommittedLog, name
 from bankd.simulator.world.checkers.records import NodeRecord
 from bankd.types import LogIndex, Term
 
 
 class Logs:
-    def __init__(self, chain: Chain) -> None:
-        self._chain = chain
+    def __init__(self, committed_log: CommittedLog) -> None:
+        self._committed_log = committed_log
         self._entries: dict[tuple[LogIndex, Term], tuple[Entry, Term]] = {}  # with the term of the entry before
 
     def written(self, node: NodeRecord, persist: Persist, term_before_write: Term) -> None:
@@ -46,7 +46,7 @@ class Logs:
         if base.index <= node.commit_index:
             text = f"begins a new log after {base.index}, and {node.commit_index} is committed here"
             raise node.violation("S4", text)
-        if not self._chain.has(base.index, base.term):
+        if not self._committed_log.has(base.index, base.term):
             raise node.violation("S4", f"begins a new log after {base.index}@{base.term}, which is not committed")
 
     def _check_entries(self, node: NodeRecord, entries: tuple[Entry, ...], term_before_write: Term) -> None:
@@ -67,7 +67,10 @@ class Logs:
             raise node.violation("S4", f"rewrites entry {entry.index}, and {node.commit_index} is committed here")
         replaced = node.log.term_at(entry.index)
         # `committed_in` has the term in which each entry was committed. It is a list that begins with entry 1.
-        if self._chain.has(entry.index, replaced) and term_before_write >= self._chain.committed_in[entry.index - 1]:
+        if (
+            self._committed_log.has(entry.index, replaced)
+            and term_before_write >= self._committed_log.committed_in[entry.index - 1]
+        ):
             raise node.violation("S4", f"rewrites {entry.index}@{replaced}, which is committed elsewhere")
         if node.leads and node.log.last_term == node.leads:
             raise node.violation("S4", f"leads term {node.leads} and rewrites entry {entry.index}")

@@ -38,14 +38,14 @@ class MembershipChanges:
     def appended(self, node: NodeRecord, committed: LogIndex) -> None:
         """Check the configurations that a leader wrote in this turn of its event loop.
 
-        `committed` is the length of the chain, the cluster's list of committed entries, when the turn began.
+        `committed` is the length of the committed log when the turn began.
         """
         before, *others = node.log.configurations_since(node.configuration_index)
         for after in others:
-            # Compare the terms, too: a deposed leader may have another entry at that index than the chain has. The
-            # chain's list begins with log index 1.
+            # Compare the terms, too: a deposed leader may have another entry at that index than the committed log has.
+            # The list begins with log index 1.
             is_committed = before.index <= committed and node.log.has(
-                before.index, self._cluster.chain[before.index - 1].term
+                before.index, self._cluster.committed_log[before.index - 1].term
             )
             wrong = _wrong_change(before, after, node.commit_index, is_committed=is_committed)
             if wrong is not None:

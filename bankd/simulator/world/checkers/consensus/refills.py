@@ -86,7 +86,9 @@ class Refills:
     def start_refused(self, node: NodeRecord, error: NodeError) -> None:
         """Check that a node that refuses to start has a failing disk, or a reason from the module's docstring."""
         is_failing = isinstance(error, DiskFailed) or isinstance(error.__cause__, DiskFailed)
-        is_too_old = isinstance(error, DataDirForeign) and node.version_max < self._cluster.chain.newest.members.version
+        is_too_old = (
+            isinstance(error, DataDirForeign) and node.version_max < self._cluster.committed_log.newest.members.version
+        )
         if is_failing or is_too_old or self._cluster.is_tampered(node.name, OlderCopy, Wipe):
             return
         flipped = self._flipped[node.name]
@@ -95,7 +97,7 @@ class Refills:
         )
         if META in flipped or may_have_lost_vote:
             return
-        lacks_voters_for_refill = bool(flipped) and self._cluster.chain.voters_min <= 2
+        lacks_voters_for_refill = bool(flipped) and self._cluster.committed_log.voters_min <= 2
         if not lacks_voters_for_refill:
             files = f"of which {', '.join(sorted(flipped))} rotted" if flipped else "that only crashed"
             raise node.violation("D1", f"refuses a disk {files}: {error}")
@@ -130,11 +132,12 @@ class Refills:
         cluster = self._cluster
         if not node.refilled:
             raise node.violation("D1", "counts itself in again, and no leader has refilled it")
-        # `chain` lists the committed entries from index 1 on. `reach` is the index up to which a disk has them all.
+        # `committed_log` lists the committed entries from index 1 on. `reach` is the index up to which a disk has them
+        # all.
         held_index = cluster.reach(node.content)
         held_index_before = max(map(cluster.reach, node.lost), default=0)
         if held_index < held_index_before:
-            lost = name(cluster.chain[held_index])  # the first entry that it lacks
+            lost = name(cluster.committed_log[held_index])  # the first entry that it lacks
             text = f"counts itself in again without {lost}, which it held and which is committed"
             raise node.violation("S1", text)
         node.lost = ()

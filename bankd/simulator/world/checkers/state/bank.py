@@ -1,4 +1,4 @@
-"""The reference bank of a run, which applies the chain of committed entries (`commits`).
+"""The reference bank of a run, which applies the committed log (`commits`).
 
 The other checkers compare the states and answers of nodes with this bank. While it applies entries, it also covers
 these rules of docs/reference/rules.md:

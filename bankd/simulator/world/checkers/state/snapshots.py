@@ -169,7 +169,7 @@ class Snapshots:
         # add the cluster version if it is missing.
         as_written, with_version = self._bank.configurations(index)
         knows_versions = node.version_max > CLUSTER_VERSION_FIRST
-        version = min(node.version_max, self._cluster.chain.configuration_at(index).members.version)
+        version = min(node.version_max, self._cluster.committed_log.configuration_at(index).members.version)
         wrong = ""
         if head.applied_index != index or head.digest != self._states.digests[index]:
             wrong = f"of {head.applied_index}, with digest {head.digest.hex()[:8]}"
@@ -195,7 +195,7 @@ class Snapshots:
             raise node.violation("D1", _dropped(base_index, node.covered_index))
 
     def _check_committed(self, node: NodeRecord, last_entry: IndexAndTerm) -> None:
-        if not self._cluster.chain.has(*last_entry):
+        if not self._cluster.committed_log.has(*last_entry):
             raise node.violation("S3", f"has a snapshot at {last_entry[0]}@{last_entry[1]}, which is not committed")
 
 
