@@ -239,8 +239,12 @@ class Unknown:
             reading, read_costs = self._reads[read]
             account = reading.account
             level = guess.levels.get(account, 0)
-            likely = self.by_account[account].targets(reading.effect.number, level, account in changed) == [level]
-            if not likely or (level not in read_costs and not reading.possible(level)):
+            likeliest_levels = self.by_account[account].targets(reading.effect.number, level, account in changed)
+            if likeliest_levels != [level]:
+                break
+            # A level in `read_costs` is known to be possible, which saves the search in `possible`.
+            can_have_seen_level = level in read_costs or reading.possible(level)
+            if not can_have_seen_level:
                 break
             changed -= {account}
             read += 1

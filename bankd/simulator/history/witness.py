@@ -21,7 +21,7 @@ any order that fits is accepted. `hypotheses` says what writes of unknown outcom
 from collections.abc import Container, Sequence
 from typing import Final
 
-from bankd.simulator.history.calls import components_of, is_plain
+from bankd.simulator.history.calls import Component, components_of, is_plain
 from bankd.simulator.history.decisions import Finding, Report
 from bankd.simulator.history.effects import Contradiction, effects_of
 from bankd.simulator.history.evidence import Evidence
@@ -51,12 +51,7 @@ def examine(records: Sequence[Record], *, drift_ppm_max: int = DRIFT_PPM_MAX) ->
     `drift_ppm_max` says how far a node's clock may drift from the history's. A bounded read may be that much staler.
     """
     evidence = Evidence(drift_ppm_max)
-    has_legs = not all(map(is_plain, records))
-    leg_components = (
-        [component for component in components_of(records, all_reads=True)[0] if not component.is_plain]
-        if has_legs
-        else []
-    )
+    leg_components = _components_with_legs(records)
     leg_records = {call.number for component in leg_components for call in component.calls}
     evidence.gather(records, leg_records)
     # `Claims` holds what the answers of one component say about the log.
@@ -79,6 +74,14 @@ def examine(records: Sequence[Record], *, drift_ppm_max: int = DRIFT_PPM_MAX) ->
     )
     unjudged += evidence.unjudged + replay.unjudged + leg_report.unjudged
     return Report(findings, evidence.operations + leg_report.operations, unjudged)
+
+
+def _components_with_legs(records: Sequence[Record]) -> list[Component]:
+    """Return the components that are not plain, with their reads of every mode."""
+    if all(map(is_plain, records)):
+        return []  # This saves splitting a long history of plain transfers.
+    components, _ = components_of(records, all_reads=True)
+    return [component for component in components if not component.is_plain]
 
 
 def _check_with_legs(components: Sequence[Claims], evidence: Evidence) -> Report:

@@ -121,11 +121,14 @@ class Session:
         as possible: in `_authorize` if the rights depend on it, and otherwise just before the call is queued.
         """
         node, replies = self.node, self.replies
-        # This is the decoded request, a reason to refuse the call, or None while the body is not decoded yet.
-        request: Request | Refusal | None = denied or call.request
         origin = call.origin
         within: Within = ()  # the account prefixes that the caller may read; () means all
-        if denied is None and self.rights is not None:
+        request: Request | Refusal | None  # None while the body is not decoded yet
+        if denied is not None:
+            request = denied
+        elif self.rights is None:  # This session checks no rights.
+            request = call.request
+        else:
             rights = self.rights()
             request, origin = self._authorize(call, rights)
             within = () if rights is None else rights.read_prefixes
