@@ -7,6 +7,7 @@ the rules, and recorded as rows, even if it is refused. Reads get their answers 
 Rows are numbered from 0 in the order of their creation, and accounts from 1. In the code, a `row` is mostly the number
 of a row, a `number` identifies an account, and an `index` is a Raft log index. These terms recur:
 
+- A *batch* is many transfers in columns, sent as one command.
 - The *values* of a row or a leg are its optional fields, as a mapping by column name (core/columns.py).
 - The *requests* in the ledger's state are the recorded requests to open an account, with their outcomes. They are
   numbered and stored like rows.
