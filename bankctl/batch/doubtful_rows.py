@@ -25,6 +25,7 @@ from bankd.base.text.units import counted
 from bankd.types import Currency
 
 RANGES_SHOWN: Final = 20  # of the lines that are paid
+ANSWERED_BY_TOTAL: Final = (Cause.FORMAT, Cause.NOT_CENTS, Cause.SUM)
 # How to correct a row of a file of which nothing is paid.
 EDITS: Final[Mapping[Cause, str]] = {
     # People also strike out what is done. Without its line, such a row would be paid a second time.
@@ -32,6 +33,7 @@ EDITS: Final[Mapping[Cause, str]] = {
     "remove the formatting only if the row is still owed",
     Cause.STRUCK_HEADING: "retype the heading if its column still counts, or delete the column",
     Cause.FORMAT: "give it a format such as 0.00, and check what it shows",
+    Cause.NOT_CENTS: "give it the format of the other amounts, and check what it shows",
     Cause.CURRENCY: "correct the row or its format",
     Cause.SUM: "delete this row",
 }
@@ -39,6 +41,15 @@ ACCOUNT_EDITS: Final[Mapping[Cause, str]] = {
     **EDITS,
     Cause.STRUCK: "delete the row if the account is not wanted, or retype the cell",
 }
+
+
+class PartlyPaid(BatchInvalid):
+    """Some rows are refused, and others are paid. A dry run still lists `plan`, which shows what is owed."""
+
+    def __init__(self, faults: list[Fault], plan: Plan, paid_lines: Sequence[int]) -> None:
+        super().__init__(faults)
+        self.plan = plan
+        self.warning = f"{_caution(paid_lines)}; --dry-run shows which rows were paid or refunded"
 
 
 def check_payments(plan: Plan, source: Source, run: str | None, ledger: Records, warn: Warn) -> None:
@@ -66,9 +77,7 @@ def check_payments(plan: Plan, source: Source, run: str | None, ledger: Records,
         else:
             faults.append(_fault_with_edit(doubt, EDITS, units, flag))
     if faults:
-        error = BatchInvalid(faults)
-        error.warning = _caution(paid_lines) if paid_lines else ""
-        raise error
+        raise PartlyPaid(faults, plan, paid_lines) if paid_lines else BatchInvalid(faults)
 
 
 def check_accounts(rows: Sequence[NewAccount], source: Source, ledger: Lookups, warn: Warn) -> None:
@@ -105,14 +114,14 @@ def _is_answered(doubt: Doubt, currencies: Mapping[int, Currency], source: Sourc
     """Return whether --expect-total confirms the row. No total says whether a struck row is still owed."""
     if doubt.cause is Cause.CURRENCY:
         return is_confirmed(currencies[doubt.line], source)
-    return doubt.cause in (Cause.FORMAT, Cause.SUM) and bool(source.expected_totals)
+    return doubt.cause in ANSWERED_BY_TOTAL and bool(source.expected_totals)
 
 
 def _how_to_answer(doubt: Doubt, currencies: Mapping[int, Currency]) -> str:
     """Return the advice to add the --expect-total that `_is_answered` accepts, or "" if there is none."""
     if doubt.cause is Cause.CURRENCY:
         return f"if the file is right, {how_to_confirm(currencies[doubt.line])}"
-    return CONFIRM_TOTAL if doubt.cause in (Cause.FORMAT, Cause.SUM) else ""
+    return CONFIRM_TOTAL if doubt.cause in ANSWERED_BY_TOTAL else ""
 
 
 def _advice_on_units(source: Source, lines: Collection[int]) -> str:

@@ -19,6 +19,7 @@ class Cause(Enum):
     STRUCK = auto()  # The cell, or a piece of it, is struck through.
     STRUCK_HEADING = auto()  # The heading of a column is struck through, which concerns all rows.
     FORMAT = auto()  # The number format of an amount may not be plain.
+    NOT_CENTS = auto()  # Other amounts show their cents after a literal point, and this one does not.
     CURRENCY = auto()  # The number format of an amount shows a currency, which may not be that of the account.
     SUM = auto()  # The cell adds up its own column.
     LOCAL_FORMAT = auto()  # The cell has an East Asian or Thai format, and is read as a plain number, as 0.4.0 did.
@@ -50,5 +51,8 @@ def remaining(
             # Many sheets format all money with a sign. So a currency without a code accepts any sign, unlike in CSV.
             if currency.code and not all(is_sign_of(sign, currency.code) for sign in doubt.display.signs):
                 yield attrs.evolve(doubt, sentence=f"{doubt.sentence}, and {holder} {currency.code}")
+        elif doubt.cause is Cause.NOT_CENTS:
+            if currency.exponent:  # Otherwise minor units are whole ones.
+                yield doubt
         elif doubt.cause is not Cause.FORMAT or not doubt.display.is_plain_for(currency, units):
             yield doubt

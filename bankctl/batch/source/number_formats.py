@@ -36,10 +36,10 @@ LOCAL_SYMBOLS: Final = frozenset(
 )
 # These letters are currencies only before the number. After it, K, L and m may mean thousands, lakhs and millions.
 LEADING_SYMBOLS: Final = frozenset({"E", "G", "K", "L", "M", "m", "N$", "P", "Q", "T$"})
-# These symbols may also mean credit, debit or a scale. So each is a currency only for accounts with this code.
+# These symbols may also mean credit, debit or a scale. So each is a currency only for accounts with one of its codes.
 AMBIGUOUS_SYMBOLS: Final = {
-    "C": "SVC", "D": "GMD", "Db": "STN", "DT": "TND", "G": "HTG", "K": "MMK", "L": "MDL", "m": "TMT",
-    "S": "SOS",
+    "C": "SVC", "D": "GMD", "Db": "STN", "DT": "TND", "G": "HTG", "K": "MMK PGK ZMW", "L": "MDL",
+    "m": "TMT", "S": "SOS",
 }  # fmt: skip
 NOT_CODES: Final = ("CFA", "NIS", "RMB")  # These symbols look like codes, but the accounts have XOF, ILS or CNY.
 FRACTIONS_OF_CURRENCIES: Final = frozenset("¢₥₰")  # Unicode counts cents, mills and pfennigs as currencies.
@@ -70,8 +70,8 @@ _PLAIN_NUMBER: Final = re.compile(
     re.IGNORECASE,
 )
 _LITERAL_POINT: Final = re.compile(rf"{_INTEGER}\\[.,](?P<decimals>0+)")
-# What follows a whole number in place of its cents, as in 12.00, 12,- or 12.--, or a point that nothing follows.
-_NO_CENTS: Final = re.compile(r"\A[.,:٫](?:00|[-–—]{1,2}|(?!\S))|[.,٫]--\Z")
+# What follows a whole number in place of its cents, as in 12.00, 12,-, 12.-- or 12/-, or a lone point.
+_NO_CENTS: Final = re.compile(r"\A[.,:٫](?:00|[-–—]{1,2}|(?!\S))|[.,٫]--\Z|\A/-")
 _NEGATIVE_MARKS: Final = re.compile(r"[-−()]")
 
 
@@ -90,7 +90,7 @@ class Display:
             return False
         if self.literal_decimals and (units, currency.exponent) != ("minor", self.literal_decimals):
             return False
-        return all(currency.code in (word.upper(), AMBIGUOUS_SYMBOLS.get(word)) for word in self.words)
+        return all(currency.code in (word.upper(), *AMBIGUOUS_SYMBOLS.get(word, "").split()) for word in self.words)
 
 
 PLAIN: Final = Display()

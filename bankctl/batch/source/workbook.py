@@ -48,7 +48,6 @@ from bankctl.batch.source.versions import FileVersions, RowIn030
 from bankctl.batch.source.xlsx_parts import SAVE_AS_XLSX
 from bankctl.batch.source.xlsx_sheets import Area, Book, Cell, Row, Sheet, is_blank, unescape
 from bankctl.batch.source.xlsx_totals import Totals
-from bankd.base.text.shell import shell_word
 from bankd.base.text.tidy import to_key
 
 SMALL_CSV_BYTES: Final = 16 * 1024 * 1024
@@ -89,7 +88,7 @@ def to_csv(source: Source, layout: Layout, sheet_name: str | None, warn: Warn) -
         content=content,
         form="csv",
         units=units,
-        doubts=converter.doubts,
+        doubts=converter.all_doubts(),
         cell_faults=converter.cell_faults,
     )
     return FileVersions(as_csv, converter.rows_in_0_3_0)
@@ -117,8 +116,8 @@ def _choose_sheet(sheets: Sequence[Sheet], name: str | None, layout: Layout, sou
     visible = [sheet for sheet in filled if sheet.is_visible]
     fitting = [*filter(has_columns, visible)] if len(visible) > 1 else visible
     if len(fitting) != 1:
-        example = shell_word((fitting or filled)[0].title)
-        raise Unreadable(f"has the sheets {titles(filled)}", f"name one, as in --sheet {example}")
+        # An example might name last month's tab, which would be paid again.
+        raise Unreadable(f"has the sheets {titles(filled)}", "name the sheet that you mean with --sheet")
     _check_open_sheet(visible, fitting[0], layout, source.naming, warn)
     if others := [sheet for sheet in filled if sheet is not fitting[0]]:
         warn(f"only the sheet {fitting[0].title!r} is read, and not {titles(others)}")
@@ -196,6 +195,8 @@ class _Converter:
         self.cell_faults: dict[int, str] = {}  # the faults of an external statement
         self._bytes_max = _csv_bytes_max(source)
         self._bytes_outside_csv = 0  # the size of old readings, doubts and refused cells; `_bytes_max` limits it, too
+        self._reads_cents = source.units == "minor"
+        self._without_cents: list[tuple[int, str]] = []  # with --units minor: the amounts that show no literal point
         self._sheet = sheet
         self._naming = source.naming
         self._mark = source.mark or "."  # the decimal mark
@@ -288,9 +289,23 @@ class _Converter:
     def _note_number_formats(self, row: Row) -> None:
         for column in self._filled_columns(row):
             if self._used_columns[column] in self._layout.amounts:
-                for doubt in _doubts_of_amount(row.cells[column], row.number, self._label(row, column)):
-                    self._count_toward_limit(len(doubt.sentence))
-                    self.doubts.append(doubt)
+                cell, label = row.cells[column], self._label(row, column)
+                doubts = list(_doubts_of_amount(cell, row.number, label))
+                self._count_toward_limit(sum(len(doubt.sentence) for doubt in doubts))
+                self.doubts += doubts
+                if self._reads_cents and cell.value and not any(doubt.display.literal_decimals for doubt in doubts):
+                    self._without_cents.append((row.number, label))
+
+    def all_doubts(self) -> list[Doubt]:
+        """Return the doubts in the order of the rows, with those that only the whole sheet raises.
+
+        If an export shows 1250 as 12.50, a person who adds a row of 200 may mean 200.00. --units minor would pay 2.00.
+        """
+        if not any(doubt.display.literal_decimals for doubt in self.doubts):
+            return self.doubts
+        why = "lacks the other amounts' format for cents, but --units minor reads it as cents, too"
+        added = [Doubt(line, Cause.NOT_CENTS, f"{label} {why}") for line, label in self._without_cents]
+        return sorted([*self.doubts, *added], key=lambda doubt: doubt.line)
 
     def _keep_row_of_0_3_0(self, row: Row, faults: Sequence[Fault], *, is_total: bool) -> bool:
         """Add a row to `rows_in_0_3_0` if bankctl 0.3.0 read it differently, and accepted it. Return whether it did.

@@ -9,7 +9,8 @@ from typing import Final
 
 # The codes that each sign can stand for.
 SIGNS: Final[Mapping[str, str]] = {
-    "$": "USD CAD AUD NZD SGD HKD TWD MXN ARS CLP COP UYU DOP BBD BMD BND BSD BZD FJD GYD JMD KYD NAD TTD XCD",
+    "$": "USD CAD AUD NZD SGD HKD TWD MXN ARS CLP COP UYU DOP BBD BMD BND BSD BZD FJD GYD JMD KYD NAD TTD XCD "
+    "CUP LRD SBD SRD",
     "US$": "USD", "C$": "CAD NIO", "CA$": "CAD", "A$": "AUD", "AU$": "AUD", "NZ$": "NZD", "S$": "SGD", "HK$": "HKD",
     "NT$": "TWD", "MX$": "MXN", "R$": "BRL", "€": "EUR", "¥": "JPY CNY", "JP¥": "JPY",
     "CN¥": "CNY", "円": "JPY", "元": "CNY TWD", "₩": "KRW", "원": "KRW", "₹": "INR",

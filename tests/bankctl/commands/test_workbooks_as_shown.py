@@ -75,6 +75,14 @@ def test_minor_units_are_advised_only_for_cents(ask, bank):
     assert "--units" not in ask("batch -", stdin=payroll((1250, CENTS), (3000, "0.00"))).err
 
 
+@pytest.mark.parametrize("code", ["0.00", "General"])
+def test_minor_units_do_not_pay_a_hundredth_of_a_row_that_was_added_to_an_export(ask, bank, code):
+    book = payroll((1250, CENTS), (200, code))
+    ran = ask("batch - --units minor", stdin=book)
+    assert ("cell C3 lacks the other amounts' format" in ran.err, paid(bank)) == (True, [0, 0]), ran.err
+    assert (ask("batch - --units minor --expect-total 14.50", stdin=book).exit, paid(bank)) == (Exit.OK, [12_50, 2_00])
+
+
 def test_no_total_accepts_a_percentage(ask, bank):
     ran = ask("batch - --expect-total 3.00", stdin=payroll(2.5, (0.5, "0%")))
     assert ("cell C3 shows a percentage" in ran.err, paid(bank)) == (True, [0, 0])
@@ -235,13 +243,20 @@ def test_partly_paid_file_gets_no_advice_that_would_change_its_ids(ask, bank, mo
     book = payroll((20, "0.00"), amount)
     fault, error = ask("batch -", stdin=book).err.splitlines()
     assert fault.endswith(f" (send the unpaid rows alone{confirm})")
-    assert error.endswith("(nothing was sent; line 2 is paid already, and an edit or other --units can pay it again)")
+    assert "(nothing was sent; line 2 is paid already, and an edit or other --units can pay it again; --dry" in error
     assert paid(bank) == [20_00, 0]
     if total:
         assert ask(f"batch - --expect-total {total}", stdin=book).exit is Exit.OK
     else:
         assert ask("batch -", stdin=formatted([HEADER, ["firm", "ben", (1900, "0.00")]])).exit is Exit.OK
     assert paid(bank) == [20_00, 1900_00]
+
+
+def test_dry_run_of_a_partly_paid_file_shows_its_refunds_although_it_is_refused(ask, bank, monkeypatch):
+    pay_as_before(ask, monkeypatch, 1)
+    bank.reverse(bank.list_transfers("ann").transfers[0])
+    ran = ask("batch - --dry-run", stdin=payroll((20, "0.00"), STRUCK))
+    assert (ran.exit, "refunded since" in ran.out, "C3 is struck through" in ran.err) == (Exit.USAGE, True, True), ran
 
 
 def test_unpaid_rows_of_a_batch_need_a_new_batch_id(ask, bank, monkeypatch):
@@ -354,6 +369,8 @@ def test_account_is_refused_for_its_format_or_font_unless_it_exists(ask, bank, c
 def test_account_list_may_show_cents_and_the_currency_of_each_row(ask, bank):
     bank.add_currency("USD", exponent=2)
     rows = [["account", "currency", "floor"], ["eve", "", (-1250, r'0\.00 "€"')], ["fay", "USD", (-500, DOLLARS)]]
+    assert ask("account import - --units minor", stdin=formatted(rows)).exit is Exit.USAGE  # It shows $500.00.
+    rows[-1][-1] = (-500, r"[$$-409]0\.00")
     assert ask("account import - --units minor", stdin=formatted(rows)).err == "2 rows: 2 opened\n"
     assert bank.get_account("eve").floor == -12_50
 

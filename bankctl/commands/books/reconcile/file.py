@@ -57,6 +57,7 @@ DOUBT_ADVICE: Final[Mapping[Cause, str]] = {
     Cause.STRUCK: "it is compared anyway; delete a row that is cancelled",
     Cause.STRUCK_HEADING: "its column is read anyway; check that it still counts",
     Cause.FORMAT: "the stored number is compared; save the sheet as CSV, which keeps a shown sign",
+    Cause.NOT_CENTS: "give it the format of the other amounts, and check what it shows",
     Cause.CURRENCY: "the number is compared as it is; correct the row or its format",
 }
 
