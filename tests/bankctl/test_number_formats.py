@@ -39,7 +39,9 @@ PLAIN = [
     ("[$￥-411]#,##0", "¥"),
     ("[$\u200e₪-40D] #,##0.00", "₪"),
     *((code, "") for code in (r'#,##0.00\ "лв."', r'"S/"\ #,##0.00', '"Q"#,##0.00', '0.00 "₾"', '#,##0 "F CFA"')),
-    *((code, "") for code in (r'"fr."\ #,##0.00', r'"\"#,##0', '"Rf"0.00', '0.00 "Lei"', "[$RMB]0.00", "[$CFA] 0")),
+    *((code, "") for code in (r'"\"#,##0', '"Rf"0.00')),
+    (r'"fr."\ #,##0.00', "fr"),
+    ("[$RMB]0.00", "RMB"),
     ('#,##0"/-"', ""),
     *((code, "") for code in ("[$D-467]#,##0.00", r'[$-C01]#\٬##0"٫--"', r"#,##0.00\ CCC", '#,##0"៛".--')),
 ]
@@ -111,6 +113,22 @@ def test_minor_units_excuse_only_the_point():
 )
 def test_word_is_a_currency_if_the_account_has_that_currency(code, currency):
     assert (is_plain(code, 5, Currency(currency, 2)), is_plain(code, 5, EUR)) == (True, False)
+
+
+@pytest.mark.parametrize(
+    ("code", "currency"),
+    [
+        ("[$RMB]0", "CNY"),
+        ("[$RMB]0", "RMB"),
+        ("[$CFA]0", "XOF"),
+        ('0 "NIS"', "ILS"),
+        ('"Kr"0', "SEK"),
+        ('"fr."0', "CHF"),
+    ],
+)
+def test_other_spelling_of_a_sign_fits_only_its_own_currency(code, currency):
+    display = display_of(code, 5)
+    assert (display.has_only_signs_of(currency), display.has_only_signs_of("EUR")) == (True, False)
 
 
 def test_percentage_is_one_that_shows():

@@ -11,7 +11,6 @@ from enum import Enum, auto
 import attrs
 
 from bankctl.batch.source.number_formats import PLAIN, Display
-from bankd.base.text.currency_signs import is_sign_of
 from bankd.types import Currency
 
 
@@ -49,7 +48,7 @@ def remaining(
                 yield doubt
         elif doubt.cause is Cause.CURRENCY:
             # Many sheets format all money with a sign. So a currency without a code accepts any sign, unlike in CSV.
-            if currency.code and not all(is_sign_of(sign, currency.code) for sign in doubt.display.signs):
+            if currency.code and not doubt.display.has_only_signs_of(currency.code):
                 yield attrs.evolve(doubt, sentence=f"{doubt.sentence}, and {holder} {currency.code}")
         elif doubt.cause is Cause.NOT_CENTS:
             if currency.exponent:  # Otherwise minor units are whole ones.

@@ -19,7 +19,7 @@ from unicodedata import category, normalize
 
 import attrs
 
-from bankd.base.text.currency_signs import CURRENCY_NAMES, is_known_sign
+from bankd.base.text.currency_signs import CURRENCY_NAMES, SIGNS, is_known_sign, is_sign_of
 from bankd.types import Currency
 
 # A spreadsheet writes the currency of its own country as a literal. These are the symbols in the locale data of
@@ -27,11 +27,11 @@ from bankd.types import Currency
 # LibreOffice's placeholder for the code of the currency.
 LOCAL_SYMBOLS: Final = frozenset(
     """
-    Afl Ar B/ BF Br Bs BsF BsS BZ$ CCC CF CFA DA den DH Din din DM EC$ Esc ETB F FB FBu FC FCFA FCFP Fdj FG fl GH₵ Gs
+    Afl Ar B/ BF Br Bs BsF BsS BZ$ CCC CF DA den DH Din din DM EC$ Esc ETB F FB FBu FC FCFA FCFP Fdj FG fl GH₵ Gs
     IR£ J$ KM kn KSh Ksh Kz Le Lek Lekë LS Ls Lt MAD man MK mk MOP$ MTn NAf Nfk Nu Qar RD$ RF RSD S/ SFr SIT Sk so'm
     soʻm SR Ssh TL TMT TSh TT$ UM USh VT WS$ Z$ öS $b $U Δρχ грн ден дин ДИН КМ лв ман МДен р РСД руб смн сом сўм դր ლ
     ብር ናቕፋ रु रू नेरू ரூ රු บาท ကျပ်
-    fr Kr Lei Rf RMB NIS Дин \\ ريال ریال أم جس جم دأ دإ دا دب دت دج دع دك دل دم رس رع رق ري لس لل ރ
+    Rf Дин \\ ريال ریال أم جس جم دأ دإ دا دب دت دج دع دك دل دم رس رع رق ري لس لل ރ
     """.split()  # noqa: SIM905 - a list would take a line for each symbol
 )
 # These letters are currencies only before the number. After it, K, L and m may mean thousands, lakhs and millions.
@@ -41,7 +41,10 @@ AMBIGUOUS_SYMBOLS: Final = {
     "C": "SVC", "D": "GMD", "Db": "STN", "DT": "TND", "G": "HTG", "K": "MMK PGK ZMW", "L": "MDL",
     "m": "TMT", "S": "SOS",
 }  # fmt: skip
-NOT_CODES: Final = ("CFA", "NIS", "RMB")  # These symbols look like codes, but the accounts have XOF, ILS or CNY.
+# Other spellings of well-known currencies, with the codes that each can stand for.
+OTHER_SIGNS: Final = {
+    "CFA": "XAF XOF", "NIS": "ILS", "RMB": "CNY", "fr": SIGNS["Fr"], "Kr": SIGNS["kr"], "Lei": SIGNS["lei"],
+}  # fmt: skip
 FRACTIONS_OF_CURRENCIES: Final = frozenset("¢₥₰")  # Unicode counts cents, mills and pfennigs as currencies.
 
 _COMPARISONS: Final[Mapping[str, Callable[[float, float], bool]]] = {
@@ -91,6 +94,9 @@ class Display:
         if self.literal_decimals and (units, currency.exponent) != ("minor", self.literal_decimals):
             return False
         return all(currency.code in (word.upper(), *AMBIGUOUS_SYMBOLS.get(word, "").split()) for word in self.words)
+
+    def has_only_signs_of(self, code: str) -> bool:
+        return all(is_sign_of(sign, code) or code in OTHER_SIGNS.get(sign, "").split() for sign in self.signs)
 
 
 PLAIN: Final = Display()
@@ -145,7 +151,7 @@ def _sections_of(code: str) -> tuple[Section, ...]:
 
 def _sign_in_brackets(symbol: str, locale: str | None) -> str | None:
     """Return the currency of [$€-407] if it is well-known, or that of [$AED], which is how Excel writes any code."""
-    is_code = not locale and re.fullmatch("[A-Z]{3}", symbol) and symbol not in NOT_CODES
+    is_code = not locale and re.fullmatch("[A-Z]{3}", symbol)
     return symbol if is_code else _known_sign("".join(_words_of(symbol)))
 
 
@@ -197,6 +203,8 @@ def _words_of(literals: str) -> list[str]:
 
 
 def _known_sign(word: str) -> str | None:
+    if word in OTHER_SIGNS:
+        return word
     spellings = (word, word.upper() if len(word) == len("eur") else "", CURRENCY_NAMES.get(word.lower(), ""))
     return next(filter(is_known_sign, spellings), None)
 
