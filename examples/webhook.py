@@ -44,12 +44,13 @@ def send_until_accepted(request: Request) -> bytes:
         time.sleep(wait_s := min(wait_s * 2, 60))
 
 
-position = SAVED.read_text() if SAVED.exists() else "0"
+position = SAVED.read_text().strip() if SAVED.exists() else "0"
 while True:
     url = f"{BANK}/v1/changes?{urlencode({'after': position, 'wait_s': 30})}"
     page = json.loads(send_until_accepted(Request(url, headers=AUTHORIZATION)))
     if rollback := page.get("rollback"):  # The receiver has changes that the bank has lost, and that may come again.
-        last = rollback["last_position"]
+        # After a restore from another history, the receiver may also lack earlier changes.
+        last = "0" if rollback["may_have_missed"] else rollback["last_position"]
         sys.exit(f"the bank was restored: let the receiver undo the changes after {last}, and write that into {SAVED}")
     for change in page["changes"]:
         body = json.dumps(change).encode()

@@ -66,12 +66,12 @@ def test_bankctl_warns_and_http_has_a_field(restored):
 @pytest.mark.tools
 @pytest.mark.processes
 def test_the_example_of_a_webhook_stops_and_keeps_its_position(restored, tmp_path):
-    (saved := tmp_path / "webhook.position").write_text(restored.lost)
+    (saved := tmp_path / "webhook.position").write_text(f"{restored.lost}\n")  # as an editor would
     with serving(tmp_path, restored.folder) as server:
         command = [sys.executable, ROOT / "examples/webhook.py", server.url, f"{server.url}/no-receiver"]
         environment = {**os.environ, "WEBHOOK_SECRET": "s3cret"}
         ran = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=30)
-    assert (ran.returncode, saved.read_text()) == (1, restored.lost)
+    assert (ran.returncode, saved.read_text()) == (1, f"{restored.lost}\n")
     assert f"undo the changes after {restored.kept}" in ran.stderr
 
 
