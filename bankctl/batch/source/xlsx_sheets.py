@@ -144,6 +144,8 @@ class Book:
         self.escaped_texts: dict[int, str] = {}  # those that bankctl 0.3.0 read differently
         self.struck_texts: set[int] = set()  # those with a run that is struck through
         self._styles = read_styles(self.parts)
+        # Numbers are read as in earlier releases, which did not count the wrapped styles. So a file keeps its ids.
+        self._formats = [style.number_format for style in self._styles if not style.is_wrapped]
 
         workbook, texts = self._find_parts()
         self._read_workbook(workbook)
@@ -152,9 +154,9 @@ class Book:
 
     def format_of(self, style: int) -> NumberFormat:
         """Return the format that decides what a number means, so a style that is missing is an error."""
-        if style != 0 and style >= len(self._styles):  # Style 0 is valid even in a workbook without styles.
+        if style != 0 and style >= len(self._formats):  # Style 0 is valid even in a workbook without styles.
             raise ValueError(f"a number has the style {style}, which the workbook lacks")
-        return self.style_of(style).number_format
+        return self._formats[style] if self._formats else DEFAULT_STYLE.number_format
 
     def style_of(self, style: int) -> Style:
         return self._styles[style] if style < len(self._styles) else DEFAULT_STYLE

@@ -5,7 +5,7 @@ that they are based on. Each style is an `xf`, which refers to a number format a
 styles of their own (`dxf`), which are not read. This module does no I/O.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 import attrs
@@ -40,6 +40,7 @@ class NumberFormat:
 class Style:
     number_format: NumberFormat = NumberFormat()
     is_struck: bool = False
+    is_wrapped: bool = False  # It stands in an element `AlternateContent`.
 
 
 DEFAULT_STYLE: Final = Style()
@@ -56,27 +57,37 @@ def read_styles(parts: Parts) -> list[Style]:
     struck_fonts: list[bool] = []
     is_struck = False  # whether the font that is being read has a line through it
     fonts_of_named_styles: list[int] = []
-    references: list[tuple[int, int]] = []  # the number format and the font of each style of cells
+    pending: list[tuple[Attributes, bool]] = []  # each `xf` of the list that is being read, and whether it is wrapped
+    references: list[tuple[int, int, bool]] = []  # the number format, the font and `is_wrapped` of each style of cells
     for parent, name, attributes, _ in parts.elements(STYLES) if STYLES in parts else ():
         if (parent, name) == ("numFmts", "numFmt"):
             codes[int(attributes["numFmtId"])] = attributes["formatCode"]
         elif (parent, name) == ("font", "strike"):
             is_struck = strikes(attributes)
         elif name == "font":
-            # Some programs wrap a font in `AlternateContent`. Of its versions, the fallback counts.
+            # Some programs wrap a font or an `xf` in `AlternateContent`. Of its versions, the fallback counts.
             if parent in ("fonts", "Fallback"):
                 struck_fonts.append(is_struck)
             is_struck = False
-        elif (parent, name) == ("cellStyleXfs", "xf"):
-            fonts_of_named_styles.append(int(attributes.get("fontId", 0)))
-        elif (parent, name) == ("cellXfs", "xf"):
-            named_style = int(attributes.get("xfId", 0))
-            inherited_font = fonts_of_named_styles[named_style] if 0 <= named_style < len(fonts_of_named_styles) else 0
-            references.append((int(attributes.get("numFmtId", 0)), int(attributes.get("fontId", inherited_font))))
-    used_ids = {format_id for format_id, _ in references}
+        elif name == "xf" and parent in ("cellStyleXfs", "cellXfs", "Fallback"):
+            pending.append((attributes, parent == "Fallback"))
+        elif name == "cellStyleXfs":
+            fonts_of_named_styles = [int(xf.get("fontId", 0)) for xf, _ in pending]
+            pending = []
+        elif name == "cellXfs":
+            for xf, is_wrapped in pending:
+                references.append((int(xf.get("numFmtId", 0)), _font_of(xf, fonts_of_named_styles), is_wrapped))
+            pending = []
+    used_ids = {format_id for format_id, _, _ in references}
     formats = {format_id: _number_format(format_id, codes) for format_id in used_ids}
     struck = {font for font, has_line in enumerate(struck_fonts) if has_line}
-    return [Style(formats[format_id], font in struck) for format_id, font in references]
+    return [Style(formats[format_id], font in struck, is_wrapped) for format_id, font, is_wrapped in references]
+
+
+def _font_of(xf: Attributes, fonts_of_named_styles: Sequence[int]) -> int:
+    named_style = int(xf.get("xfId", 0))
+    inherited_font = fonts_of_named_styles[named_style] if 0 <= named_style < len(fonts_of_named_styles) else 0
+    return int(xf.get("fontId", inherited_font))
 
 
 def _number_format(format_id: int, codes: Mapping[int, str]) -> NumberFormat:

@@ -127,6 +127,15 @@ def test_font_with_alternate_content_counts_once(ask, bank):
     assert ("cell C2" in ran.err, "cell C3 is struck through" in ran.err, paid(bank)) == (False, True, [0, 0])
 
 
+def test_style_with_alternate_content_counts_once(ask, bank):
+    wrapped = "<AlternateContent><Choice><xf/></Choice><Fallback><xf/></Fallback></AlternateContent>"
+    styles = f'<cellXfs><xf/>{wrapped}<xf fontId="1"/><xf/></cellXfs>'
+    parts = parts_of([HEADER, ["firm", "ann", '<c s="1"><v>2.5</v></c>'], ["firm", "ben", '<c s="2"><v>3.5</v></c>']])
+    parts["xl/styles.xml"] = f"<styleSheet><fonts><font/><font><strike/></font></fonts>{styles}</styleSheet>"
+    ran = ask("batch -", stdin=zipped(parts))
+    assert ("cell C2" in ran.err, "cell C3 is struck through" in ran.err, paid(bank)) == (False, True, [0, 0])
+
+
 STYLES = """<styleSheet>
 <fonts><font/><font><strike/></font><font><strike val="0"/></font><font><strike val="false"/></font><font/></fonts>
 <cellStyleXfs><xf fontId="0"/><xf fontId="1"/></cellStyleXfs>
