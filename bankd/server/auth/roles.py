@@ -254,7 +254,7 @@ def _missing_target(rights: Rights, leg: Leg) -> str:
         return ""
     return (
         f"the account {leg.target!r}, because a final capture of an amount releases the rest of the hold "
-        "(its source may capture the rest, or an amount while the hold stays open)"
+        "(its source may capture the rest, or an amount that is not final, which gRPC calls keep_open)"
     )
 
 
