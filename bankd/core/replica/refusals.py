@@ -222,7 +222,7 @@ def opposite_wanted() -> Refusal:
 
 
 def quorum_would_be_lost(voters: Iterable[NodeId], unreachable: Iterable[NodeId]) -> Refusal:
-    message = f"the voters would be {_names(voters)}, without a majority while {_names(unreachable)} cannot be reached: nothing could be written"  # noqa: E501
+    message = f"the voters would be {_names(voters)}, without a majority while {_names(unreachable)} cannot be reached or has stalled: nothing could be written"  # noqa: E501
     return _change_refused("QUORUM_WOULD_BE_LOST", message, unreachable)
 
 

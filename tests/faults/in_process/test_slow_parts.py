@@ -4,6 +4,8 @@ import attrs
 import pytest
 import trio
 
+from bankd.errors import BankError
+from bankd.server.node.replica_driver.stalls import STALL_S
 from bankd.testing.in_process.faults import Faults
 from bankd.testing.in_process.network import SlowLink
 from bankd.testing.in_process.world import ELECTION_TIMEOUT_S, Settings
@@ -71,6 +73,19 @@ async def test_busy_leader_stays_while_its_disk_is_slow_and_leaves_when_it_hangs
     faults.hang_disk(leader)
     await client.move("a", "b", 1)
     await cluster.wait_until(lambda: leader not in cluster.leaders(), within_s=SYNC_S_MAX + ELECTION_TIMEOUT_S)
+
+
+@pytest.mark.parametrize("dry_run", [True, False])
+async def test_voter_is_not_removed_while_the_disk_of_another_one_hangs(cluster, client, faults, dry_run):
+    await open_two(client)
+    await cluster.wait_leader()
+    hung, sound = cluster.followers()
+    faults.hang_disk(hung)
+    await client.move("a", "b", 1)
+    await trio.sleep(STALL_S + 2)
+    with pytest.raises(BankError, match=f"without a majority while {hung} "):
+        await client.bank.cluster.remove_node(sound, dry_run=dry_run)
+    assert hung not in (await client.bank.cluster.remove_node(hung)).voters
 
 
 @pytest.mark.parametrize("seed", range(1, 9))

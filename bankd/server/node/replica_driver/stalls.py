@@ -15,7 +15,7 @@ from typing import Final
 from bankd.core.gossip.core import Mesh
 from bankd.core.raft.core import Raft
 from bankd.status import Shortage
-from bankd.types import LogIndex, Term
+from bankd.types import LogIndex, NodeId, Term
 
 log = logging.getLogger("bankd.node.stalls")
 
@@ -81,6 +81,11 @@ class Stalls:
         # Stored entries beyond the commit index do not count, because they may be those of a former leader.
         stored_index = min(raft.stable_index, raft.commit_index)
         return FALLS_BEHIND if stored_index < old_commit_index else None
+
+    @property
+    def followers(self) -> frozenset[NodeId]:
+        """On the leader, the other members that are stalled."""
+        return frozenset(peer for peer, view in self._raft.progress.items() if self.is_overdue(view.match_index))
 
     def is_overdue(self, match_index: LogIndex) -> bool:
         """On the leader, return whether a follower with this match index is stalled."""

@@ -287,7 +287,7 @@ class Session:
             case ChangeMembers() if node.backup_gate.is_on and request.add:
                 node.answer(call, refusals.folder_waits_for_backup())
             case ChangeMembers():
-                change = node.members.make_change_call(call, request, deadline_ns)
+                change = node.members.make_change_call(call, request, deadline_ns, node.stalls.followers)
                 if isinstance(change, Refusal):
                     node.answer(call, change)
                 else:
