@@ -33,7 +33,7 @@ EDITS: Final[Mapping[Cause, str]] = {
     "remove the formatting only if the row is still owed",
     Cause.STRUCK_HEADING: "retype the heading if its column still counts, or delete the column",
     Cause.FORMAT: "give it a format such as 0.00, and check what it shows",
-    Cause.NOT_CENTS: "give it the format of the other amounts, and check what it shows",
+    Cause.NOT_CENTS: "type it as a number in the format of the other amounts, and check what it shows",
     Cause.CURRENCY: "correct the row or its format",
     Cause.SUM: "delete this row",
 }
@@ -44,7 +44,7 @@ ACCOUNT_EDITS: Final[Mapping[Cause, str]] = {
 
 
 class PartlyPaid(BatchInvalid):
-    """Some rows are refused, and others are paid. A dry run still lists `plan`, which shows what is owed."""
+    """Some rows are refused, and others are paid. A dry run still lists the recorded rows of `plan`."""
 
     def __init__(self, faults: list[Fault], plan: Plan, paid_lines: Sequence[int]) -> None:
         super().__init__(faults)

@@ -34,7 +34,7 @@ _MINOR_UNITS: Final = re.compile(
     r"\b(?:amount|in|euro?|usd)*(?:cents?|centimes?|centavos?|pence)\b|\bminor(?: units?\b| amount| \)|$)"
 )
 # Codes that also have another meaning.
-_ALSO_WORDS: Final = frozenset({"ARS", "CAD", "COP", "PHP", "RON", "RUB", "TRY"})
+_ALSO_WORDS: Final = frozenset({"ARS", "CAD", "COP", "CUP", "PHP", "RON", "RUB", "TRY"})
 # A word is in the position of a unit if it stands between one of _BEFORE_UNIT and one of _AFTER_UNIT. "" is the end of
 # the heading.
 _BEFORE_UNIT: Final = frozenset({"(", "[", "in", "amount", "net", "total"})

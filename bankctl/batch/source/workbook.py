@@ -293,7 +293,9 @@ class _Converter:
                 doubts = list(_doubts_of_amount(cell, row.number, label))
                 self._count_toward_limit(sum(len(doubt.sentence) for doubt in doubts))
                 self.doubts += doubts
-                if self._reads_cents and cell.value and not any(doubt.display.literal_decimals for doubt in doubts):
+                shows_cents = any(doubt.display.literal_decimals for doubt in doubts)
+                # Neither 0 nor a bound such as "none" depends on the units.
+                if self._reads_cents and not shows_cents and re.search("[1-9]", str(cell.value)):
                     self._without_cents.append((row.number, label))
 
     def all_doubts(self) -> list[Doubt]:

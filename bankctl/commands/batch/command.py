@@ -41,7 +41,7 @@ from bankctl.batch.source.table import Source
 from bankctl.batch.source.versions import FileVersions
 from bankctl.batch.tally import NOT_SENT, Tally
 from bankctl.commands.batch import dry_run as dry
-from bankctl.errors import CommandFailed, OutOfTime, Reached, usage
+from bankctl.errors import OutOfTime, Reached, usage
 from bankctl.ledger.lookups import Lookups
 from bankctl.parsing.slips import warn_of_value_dates
 from bankctl.printing.output import Listing, Printer
@@ -101,7 +101,6 @@ def batch(
         date_order=date_order, skips_zero_rows=skip_zero_rows, expected_totals=expect_total
     )
     export_flags = ExportFlags(force_expired, keep_forced, keep_dates, timezone)
-    options = BatchOptions(expect_rows, expect_total, run, batch_id, refuse_lookalikes, allow_lookalikes, False)
 
     def plan_with(ledger: Lookups) -> Plan:
         """Build the plan. This uses `payments` and `source`, so it is called only after `read_payments` below."""
@@ -117,9 +116,6 @@ def batch(
     def lookups() -> Lookups:
         """Return access to the ledger. A dry run needs no quorum: any node that has applied `as_of()` can answer."""
         return Lookups(context, at_least=as_of().index if dry_run else None)
-
-    def print_dry_run(plan: Plan) -> Exit:
-        return dry.print_dry_run(context, file, source, plan, start, check(context, plan, options, start.index))
 
     try:
         source, payments = read_payments(context, readings, label, run, lookups)
@@ -138,12 +134,13 @@ def batch(
         if isinstance(error, SentBefore):
             add_refunds(error, Refunds(context, as_of().index if dry_run else None), context.id_prefix)
         if dry_run and isinstance(error, PartlyPaid):
-            with suppress(CommandFailed):  # The faults of the file matter more than any other refusal.
-                print_dry_run(error.plan)
+            dry.print_recorded(context, error.plan, start)
         raise refuse_file(context, file, error) from None
+    confirms = not dry_run and wants_confirmation(context, confirm=confirm, yes=yes)
+    options = BatchOptions(expect_rows, expect_total, run, batch_id, refuse_lookalikes, allow_lookalikes, confirms)
     if dry_run:
-        return print_dry_run(plan)
-    options = attrs.evolve(options, confirms=wants_confirmation(context, confirm=confirm, yes=yes))
+        verdict = check(context, plan, options, start.index)
+        return dry.print_dry_run(context, file, source, plan, start, verdict)
     return admit_and_send(context, file, source, prepared, options)
 
 

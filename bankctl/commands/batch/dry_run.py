@@ -92,22 +92,7 @@ def print_dry_run(
     ledger = Lookups(context, at_least=as_of.index)
     refunds = find_refunds(context, plan, dry_result)
     summary = summary_of(source, plan, results, refunds, ledger) if context.printer.takes_notes else []
-
-    def rows() -> Iterator[Row]:
-        for step, result in zip(plan.steps(), results, strict=True):
-            # A row that is not recorded yet has no real index or time, so `unsent` blanks them. It also marks the row's
-            # status as a prediction, except for an id conflict, which has no status and no `reason`.
-            unsent = {} if result.repeated else {"index": None, "time": None, "is_predicted": result.reason is not None}
-            shown = rows_of(step, result, {}, refunds, is_repeated=result.repeated)
-            if result.ok and not result.repeated:  # most rows, and they have no cause to name
-                yield from [{**row, **unsent, "words": kind_of(result), "refunded": 0} for row in shown]
-                continue
-            for row, transfer, payment in zip(shown, transfers_of(step, result), step.payments, strict=True):
-                words = words_of(result, transfer, row)
-                yield {**row, **unsent, "words": words, "refunded": refunds.amount_of(payment)}
-
-    context.printer.listing(Listing("rows", ROWS, rows(), line_of, head_of(as_of), is_wide=plan.is_wide))
-    context.printer.flush()
+    _print_rows(context, plan, as_of, _rows(plan, results, refunds))
     warn_of(context, as_of, dry_result.last_index, is_denied=dry_result.denied)
     verdict.warn(context)
     for line in summary:
@@ -122,6 +107,35 @@ def print_dry_run(
         refunds.warn()
     exit_codes = (exit_code(result.error) if result.error else Exit.OK for result in results)
     return max(exit_codes, key=SEVERITY.index, default=Exit.OK)
+
+
+def print_recorded(context: CommandContext, plan: Plan, as_of: AsOf) -> None:
+    """Print only the rows that are on record, with their refunds, for a file whose other rows may be misread.
+
+    There is no total, because a user might copy it into --expect-total, which would then confirm the misreading.
+    """
+    dry_result = decide(context, plan, as_of.index)
+    rows = _rows(plan, cast("Sequence[Result]", dry_result.results), find_refunds(context, plan, dry_result))
+    _print_rows(context, plan, as_of, (row for row in rows if row["repeated"]))
+
+
+def _print_rows(context: CommandContext, plan: Plan, as_of: AsOf, rows: Iterator[Row]) -> None:
+    context.printer.listing(Listing("rows", ROWS, rows, line_of, head_of(as_of), is_wide=plan.is_wide))
+    context.printer.flush()
+
+
+def _rows(plan: Plan, results: Sequence[Result], refunds: Refunds) -> Iterator[Row]:
+    for step, result in zip(plan.steps(), results, strict=True):
+        # A row that is not recorded yet has no real index or time, so `unsent` blanks them. It also marks the row's
+        # status as a prediction, except for an id conflict, which has no status and no `reason`.
+        unsent = {} if result.repeated else {"index": None, "time": None, "is_predicted": result.reason is not None}
+        shown = rows_of(step, result, {}, refunds, is_repeated=result.repeated)
+        if result.ok and not result.repeated:  # most rows, and they have no cause to name
+            yield from [{**row, **unsent, "words": kind_of(result), "refunded": 0} for row in shown]
+            continue
+        for row, transfer, payment in zip(shown, transfers_of(step, result), step.payments, strict=True):
+            words = words_of(result, transfer, row)
+            yield {**row, **unsent, "words": words, "refunded": refunds.amount_of(payment)}
 
 
 def find_refunds(context: CommandContext, plan: Plan, dry_result: DryRunResult) -> Refunds:

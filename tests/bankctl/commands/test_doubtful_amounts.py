@@ -31,6 +31,7 @@ HARMLESS = [
     *("Amount (EUR)", "Betrag €", "amount_eur", "Betrag in Euro", "EUR for USD invoices", "Amount (EUR/USD)"),
     *("Incentive", "Recent pay", "Cost center total", "Fee of 5 per cent", "Euros and cents", "Minor repairs"),
     *("Amount (net)", "Amount (VAT)", "Total (ALL)", "second_try", "Amount Ron", "PHP course", "R&D", "Pay Mo-Fr"),
+    "Cup bonus",
     *("Bonus", "net_bonus", "Dollar store refund", "CT scan", "Amount (%)"),
 ]
 

@@ -266,6 +266,7 @@ def test_dry_run_of_a_partly_paid_file_shows_its_refunds_although_it_is_refused(
     bank.reverse(bank.list_transfers("ann").transfers[0])
     ran = ask("batch - --dry-run", stdin=payroll((20, "0.00"), STRUCK))
     assert (ran.exit, "refunded since" in ran.out, "C3 is struck through" in ran.err) == (Exit.USAGE, True, True), ran
+    assert [text for text in ("1900", "1920", "would be") if text in ran.out + ran.err] == []
 
 
 def test_unpaid_rows_of_a_batch_need_a_new_batch_id(ask, bank, monkeypatch):
@@ -380,7 +381,8 @@ def test_account_list_may_show_cents_and_the_currency_of_each_row(ask, bank):
     rows = [["account", "currency", "floor"], ["eve", "", (-1250, r'0\.00 "€"')], ["fay", "USD", (-500, DOLLARS)]]
     assert ask("account import - --units minor", stdin=formatted(rows)).exit is Exit.USAGE  # It shows $500.00.
     rows[-1][-1] = (-500, r"[$$-409]0\.00")
-    assert ask("account import - --units minor", stdin=formatted(rows)).err == "2 rows: 2 opened\n"
+    rows.append(["gus", "", "none"])
+    assert ask("account import - --units minor", stdin=formatted(rows)).err == "3 rows: 3 opened\n"
     assert bank.get_account("eve").floor == -12_50
 
 
