@@ -184,8 +184,8 @@ def test_refusal_of_the_cluster_says_what_to_do(cluster):
     ran = ask(cluster, "cluster remove-node n3 --yes")
     assert ran.exit is Exit.UNAVAILABLE
     assert ran.err.endswith(
-        "error: QUORUM_WOULD_BE_LOST: the voters would be n1, n2, without a majority while n2 cannot be reached: "
-        "nothing could be written (start the missing nodes, or remove them first)\n"
+        "error: QUORUM_WOULD_BE_LOST: the voters would be n1, n2, without a majority while n2 cannot be reached "
+        "or has stalled: nothing could be written (start the missing nodes, or remove them first)\n"
     )
 
 
