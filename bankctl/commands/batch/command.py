@@ -41,7 +41,7 @@ from bankctl.batch.source.table import Source
 from bankctl.batch.source.versions import FileVersions
 from bankctl.batch.tally import NOT_SENT, Tally
 from bankctl.commands.batch import dry_run as dry
-from bankctl.errors import OutOfTime, Reached, usage
+from bankctl.errors import CommandFailed, OutOfTime, Reached, usage
 from bankctl.ledger.lookups import Lookups
 from bankctl.parsing.slips import warn_of_value_dates
 from bankctl.printing.output import Listing, Printer
@@ -134,7 +134,8 @@ def batch(
         if isinstance(error, SentBefore):
             add_refunds(error, Refunds(context, as_of().index if dry_run else None), context.id_prefix)
         if dry_run and isinstance(error, PartlyPaid):
-            dry.print_recorded(context, error.plan, start)
+            with suppress(CommandFailed):  # The faults of the file matter more than any other refusal.
+                dry.print_recorded(context, error.plan, start)
         raise refuse_file(context, file, error) from None
     confirms = not dry_run and wants_confirmation(context, confirm=confirm, yes=yes)
     options = BatchOptions(expect_rows, expect_total, run, batch_id, refuse_lookalikes, allow_lookalikes, confirms)

@@ -116,7 +116,8 @@ def print_recorded(context: CommandContext, plan: Plan, as_of: AsOf) -> None:
     """
     dry_result = decide(context, plan, as_of.index)
     rows = _rows(plan, cast("Sequence[Result]", dry_result.results), find_refunds(context, plan, dry_result))
-    _print_rows(context, plan, as_of, (row for row in rows if row["repeated"]))
+    on_record = (row for row in rows if row["repeated"] or row["error"] == "ID_CONFLICT")
+    _print_rows(context, plan, as_of, on_record)
 
 
 def _print_rows(context: CommandContext, plan: Plan, as_of: AsOf, rows: Iterator[Row]) -> None:

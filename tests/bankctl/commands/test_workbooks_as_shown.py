@@ -269,6 +269,24 @@ def test_dry_run_of_a_partly_paid_file_shows_its_refunds_although_it_is_refused(
     assert [text for text in ("1900", "1920", "would be") if text in ran.out + ran.err] == []
 
 
+def test_dry_run_of_a_partly_paid_file_shows_a_row_that_differs_from_its_record(ask, bank):
+    ask("batch - --format csv", stdin=b"from,to,amount,tx_id\nfirm,ann,20.00,a\n")
+    bank.reverse(bank.list_transfers("ann").transfers[0])
+    book = formatted([[*HEADER, "tx_id"], ["firm", "ann", (21, "0.00"), "a"], ["firm", "ben", STRUCK, "b"]])
+    ran = ask("batch - --dry-run", stdin=book)
+    assert ("id conflict" in ran.out, "refunded since" in ran.out, "1900" in ran.out) == (True, True, False), ran
+
+
+def test_faults_of_a_partly_paid_file_come_before_a_refusal_of_its_dry_run(ask, server):
+    for name, balance in [("firm", 10_000), ("ann", 0), ("ben", 0)]:
+        server.bank.open_account(name, balance)
+    server.bank.version = 1  # It knows no references.
+    ask("batch - --format csv", stdin=b"from,to,amount,tx_id\nfirm,ann,20,a\n")
+    rows = [["firm", "ann", 20, "a", ""], ["firm", "ben", (1900, "General", "struck"), "b", "x"]]
+    ran = ask("batch - --dry-run --units major", stdin=formatted([[*HEADER, "tx_id", "reference"], *rows]))
+    assert (ran.exit, "C3 is struck through" in ran.err, "paid already" in ran.err) == (Exit.USAGE, True, True), ran
+
+
 def test_unpaid_rows_of_a_batch_need_a_new_batch_id(ask, bank, monkeypatch):
     pay_as_before(ask, monkeypatch, 1, "--batch-id pay")
     ran = ask("batch - --batch-id pay", stdin=payroll(20, STRUCK))
