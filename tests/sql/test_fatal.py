@@ -45,7 +45,7 @@ def test_restarted_worker_names_the_entry_sends_the_others_and_then_stays_up(app
     app.promise("bad", 10 if outcome == "done" else 1000, then="fatal", key="k")
     app.promise("behind", key="k"), app.promise("its refund", calls.reverse_transaction("bad")), app.promise("free")
     assert (run(app), app.notes()) == (False, [])
-    assert (run(app), app.notes()) == (False, ["free"])
+    assert (run(app), app.notes()) == (False, [])
     first_exit, warning, _ = logged(caplog, logging.WARNING)
     assert first_exit == "SystemExit has ended the handler of bad, which stays pending"
     assert warning.startswith("the bank has decided bad, but its handler 'fatal' has not finished")
@@ -117,7 +117,7 @@ def test_other_entries_of_the_same_handler_go_before_the_fatal_one(app):
     app.on("done", "render", lambda session, tx, data: sys.exit() if tx.tx_id == "bad" else app.note(session, tx.tx_id))
     for tx_id in "bad", "a", "b":
         app.promise(tx_id, then="render")
-    assert (run(app), run(app), app.notes()) == (False, False, ["a", "b"])
+    assert ([run(app) for _ in range(3)], app.notes()) == ([False, False, True], ["a", "b"])
 
 
 @once
@@ -196,6 +196,19 @@ def test_backlog_of_a_fixed_handler_is_finished_in_the_first_step(app):
 
 
 @once
+@pytest.mark.parametrize("suspects", [1, 2])
+def test_purchase_stays_behind_its_top_up_if_no_process_has_ended_in_an_attempt(app, ledger, suspects):
+    app.on("done", "sale", lambda *_: None)
+    for number in range(suspects):
+        app.promise(f"earlier{number}", 1)
+    leave_paid_and_pending(app)
+    app.promise("top-up", move("ann", "cy", 50)), app.promise("sale", move("cy", "bob", 50), then="sale")
+    assert (run(app, steps=1), set(app.states().values())) == (True, {"done"})
+    ended = [tx_id for (tx_id,) in app.query("SELECT tx_id FROM bankd_outbox ORDER BY ended_ns")]
+    assert ended == [*(f"earlier{number}" for number in range(suspects)), "top-up", "sale"]
+
+
+@once
 def test_only_the_first_pass_asks_the_bank_and_only_about_entries_with_a_handler(app, ledger):
     app.on("done", "sale", lambda session, tx, data: app.add(session, move("bob", "cy", 1), then="note"))
     app.promise("plain", then=None), app.promise("sale", then="sale")
@@ -223,7 +236,7 @@ def test_worker_writes_no_more_for_an_ordinary_entry_than_flush(app, ledger):
 
 
 @on("async-sqlite", "async-asyncpg")
-def test_async_worker_finishes_a_suspect_after_the_other_entries(app, monkeypatch):
+def test_async_worker_finishes_a_suspect_in_its_turn(app, monkeypatch):
     monkeypatch.setattr(worker, "POLL_S", 0.01)
     app.promise("suspect")
     for point in range(100):
@@ -234,7 +247,7 @@ def test_async_worker_finishes_a_suspect_after_the_other_entries(app, monkeypatc
     app.promise("other")
     with app.running(app.outbox):
         wait_until("both are handled", lambda: len(app.notes()) == 2 and not attempts(app))
-    assert app.query("SELECT tx_id FROM bankd_outbox ORDER BY ended_ns") == [("other",), ("suspect",)]
+    assert app.query("SELECT tx_id FROM bankd_outbox ORDER BY ended_ns") == [("suspect",), ("other",)]
 
 
 @on("blocking-psycopg2")

@@ -4,15 +4,18 @@ If a handler calls `sys.exit`, crashes, or is killed for its memory, its entry s
 try that entry first again.
 
 Such a death leaves one trace: the entry is pending, although the bank has decided it. A starting worker *suspects* each
-such entry, and its first step goes over the pending entries in three passes, from the safest to the riskiest:
+such entry. Before it tries a suspect, it commits an *attempt* to `bankd_checkpoints`, and it deletes that afterwards.
+No other entry costs a write.
+
+Most suspects are harmless, as after a deploy, so they keep their place: a purchase that overtook its top-up would be
+refused for good. But a worker that finds an attempt knows that a process has ended during it. It pauses that entry, and
+its first step goes over the pending entries in three passes, from the safest to the riskiest:
 
 1. The entries whose handler has no suspect.
 2. The other entries that are no suspects.
-3. The suspects. Most are harmless, as after a deploy.
+3. The suspects.
 
-Before it tries a suspect, the worker commits an *attempt* to `bankd_checkpoints`, and it deletes that afterwards. So a
-worker that finds an attempt knows that a process has ended during it, and pauses the entry. No other entry costs a
-write. Several suspects may mean that a handler is fatal for all its entries, so those wait a little, too.
+Several suspects may mean that a handler is fatal for all its entries, so those wait a little, too.
 """
 
 import time
@@ -96,11 +99,10 @@ class Suspects:
         if is_untested and entry.state == State.PENDING and await sender.bank.get_transaction(tx_id) is not None:
             suspects[tx_id] = _Suspect(attempts=0, due_s=0.0)
             log.warning(
-                "the bank has decided %s, but its handler %r has not finished. In case that handler has ended a "
-                "process, this worker sends the other entries first",
+                "the bank has decided %s, but its handler %r has not finished, so this worker will run it again",
                 tx_id, entry.handler,
             )  # fmt: skip
-        if suspects and self._must_wait(entry):
+        if self._with_attempts and suspects and self._must_wait(entry):
             has_failed = tx_id in suspects and suspects[tx_id].attempts
             message = f"the handler {entry.handler!r} of {tx_id} has ended a process, so it is paused"
             raise Postponed(failure("NOT_RECORDED", message, handler=entry.handler) if has_failed else None)
@@ -124,9 +126,7 @@ class Suspects:
         are_several = sum(map(len, self._by_handler.values())) > 1
         if (suspect := self._by_handler[entry.handler].get(entry.tx_id)) is None:
             return self._current is _Pass.OTHER_HANDLERS or (are_several and now_s < self._started_s + HANDLER_PAUSE_S)
-        # Until a process has ended in an attempt, the suspects may be the backlog of a handler that a deploy has fixed.
-        is_paused = now_s < suspect.due_s or (bool(self._with_attempts) and now_s < self._started_s + UNTRIED_PAUSE_S)
-        return self._current is not _Pass.ALL or is_paused
+        return self._current is not _Pass.ALL or now_s < max(suspect.due_s, self._started_s + UNTRIED_PAUSE_S)
 
 
 async def _delete_attempt(sender: Sender[Any], tx_id: str) -> None:
