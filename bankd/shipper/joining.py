@@ -173,12 +173,8 @@ class Joiner:
 
     def _begin_archive(self, first_account: FirstAccount | None) -> Work[None]:
         location = self._catalog.store.location
-        # A new archive below an empty mount point would pass every check, and be lost with the bank's own disk.
-        if not self._must_repair and (mount := (yield from io_step(self._notes.missing_mount))):
-            raise ArchiveUnusable(
-                f"the archive in {location} is gone, because nothing is mounted at {mount} "
-                "(mount its disk; `bankctl backup run --new-base` would begin a new archive without that disk)"
-            )
+        if not self._must_repair:
+            yield from io_step(self._require_no_missing_archive)
         yield from probe(self._catalog)
         self._is_probed = True
         if first_account is None:
@@ -188,6 +184,23 @@ class Joiner:
             require_same_bank(location, (yield from self._catalog.bank()), first_account)
         elif self._notes.has_shipped:
             self._warn(f"the archive in {location} is gone, so a new one begins, without the earlier moments")
+
+    def _require_no_missing_archive(self) -> None:
+        """Refuse to begin an archive if the old one may only be out of sight. This may block."""
+        location = self._catalog.store.location
+        # A new archive below an empty mount point would pass every check, and be lost with the bank's own disk.
+        if mount := self._notes.missing_mount():
+            raise ArchiveUnusable(
+                f"the archive in {location} is gone, because nothing is mounted at {mount} "
+                "(mount its disk; `bankctl backup run --new-base` would begin a new archive without that disk)"
+            )
+        # A container's volume is a mount point even if the host has not mounted the disk behind it. The next instance
+        # would restore from the real archive, which lacks all that a new one has confirmed.
+        if self._notes.has_shipped and self._notes.has_backup_wait():
+            raise ArchiveUnusable(
+                f"the archive in {location} is gone, and a bank with backup_wait begins no new one by itself (check "
+                "that its disk is mounted; if it is lost for good, begin a new one: `bankctl backup run --new-base`)"
+            )
 
     def _probe_once(self) -> Work[None]:
         if not self._is_probed:

@@ -7,6 +7,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 from unittest.mock import patch
 
 import anyio
@@ -343,6 +344,26 @@ def test_new_archive_must_confirm_what_the_old_one_had(folder, archive, store, t
             assert not wait_note.read_clean_start(folder)
             store.before_put = lambda name: None
             assert bank.get_balance("bob", timeout_s=GIVE_UP_S).balance == 1
+
+
+@slow
+@pytest.mark.parametrize("is_lost", [False, True], ids=["it comes back", "lost for good"])
+def test_archive_that_looks_empty_confirms_nothing(folder, archive, tmp_path, caplog, monkeypatch, is_lost):
+    with waiting(folder, archive) as bank:
+        pay(bank)
+    shutil.move(archive, tmp_path / "unmounted")
+    with monkeypatch.context() as patched:
+        patched.setattr(backup, "FINISH_S", SHORT_S)
+        with waiting(folder, archive) as bank, pytest.raises(TRY_LATER):
+            bank.transfer("ann", "bob", 1, timeout_s=SHORT_S)
+    assert "begins no new one by itself" in caplog.text
+    assert not Path(archive).exists()
+    if is_lost:
+        assert bankctl("--data", str(folder), "backup", "run", archive, "--new-base", "--once").exit == 0
+    else:
+        shutil.move(tmp_path / "unmounted", archive)
+    with waiting(folder, archive) as bank:
+        assert [pay(bank)] == ends(archive)
 
 
 @slow
