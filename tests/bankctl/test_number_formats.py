@@ -124,6 +124,12 @@ def test_word_is_a_currency_if_the_account_has_that_currency(code, currency):
         ('0 "NIS"', "ILS"),
         ('"Kr"0', "SEK"),
         ('"fr."0', "CHF"),
+        ('#,##0 "đ"', "VND"),
+        ('#,##0.00 "$ CA"', "CAD"),
+        ('0.00 "$US"', "USD"),
+        ('"CAD$"0.00', "CAD"),
+        ('"Mex$"0.00', "MXN"),
+        ('0.00 "zl"', "PLN"),
     ],
 )
 def test_other_spelling_of_a_sign_fits_only_its_own_currency(code, currency):

@@ -44,6 +44,11 @@ AMBIGUOUS_SYMBOLS: Final = {
 # Other spellings of well-known currencies, with the codes that each can stand for.
 OTHER_SIGNS: Final = {
     "CFA": "XAF XOF", "NIS": "ILS", "RMB": "CNY", "fr": SIGNS["Fr"], "Kr": SIGNS["kr"], "Lei": SIGNS["lei"],
+    "đ": "VND", "VNĐ": "VND", "Mex$": "MXN", "SG$": "SGD", "U$S": "USD", "E£": "EGP", "Tk": "BDT", "zl": "PLN",
+    "Kc": "CZK",
+    # A dollar's country or code, on either side: $US, $ CA, CAD$.
+    **{f"${code[:letters]}": code for code in SIGNS["$"].split() for letters in (2, 3)},
+    **{f"{code}$": code for code in SIGNS["$"].split()},
 }  # fmt: skip
 FRACTIONS_OF_CURRENCIES: Final = frozenset("¢₥₰")  # Unicode counts cents, mills and pfennigs as currencies.
 
