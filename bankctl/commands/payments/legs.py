@@ -28,6 +28,7 @@ from bankctl.parsing.slips import warn_of_currency, warn_of_end, warn_of_value_d
 from bankctl.parsing.values import NO_BOUND
 from bankctl.session.command_context import CommandContext
 from bankd.base.text.money_text import parse_amount, parse_money, parse_signed
+from bankd.base.text.shell import shell_command
 from bankd.client import NEVER, Account, Leg, Limit, Transfer, legs
 from bankd.errors import BankError, Code, Exit
 from bankd.types import (
@@ -295,6 +296,9 @@ def hold_not_found(context: CommandContext, hold: str, read: ReadMode, *first_hi
         if meant:
             later = " or a later leg" if len(meant) > SUGGESTED_MAX else ""
             hint = f"did you mean {' or '.join(meant[:SUGGESTED_MAX])}{later}?"
+        if len(placed) > 1:
+            settle = shell_command("bankctl hold settle", hold)
+            hint += f" To end all holds of a reservation: {settle} AMOUNT"
     message, hints = f"no hold has the id {hold}", "; ".join([*first_hints, hint])
     return CommandFailed(
         Failure(Exit.NOT_FOUND, Code.NOT_FOUND, "HOLD_NOT_FOUND", message, hints, metadata={"hold": hold})

@@ -175,6 +175,13 @@ def test_the_id_of_a_transaction_suggests_the_holds_that_it_placed_and_not_one_t
     assert "did you mean rooms#1 or rooms#2 or rooms#3 or a later leg?" in ask("hold capture rooms").err
 
 
+def test_the_id_of_a_reservation_suggests_the_command_that_ends_all_its_holds(ask):
+    ask("transfer ann acct2 1")
+    assert ask("submit --tx-id job --leg 'hold acct2 hotel 1' --leg 'hold ann hotel 1'").exit is Exit.OK
+    assert "bankctl hold settle job AMOUNT" in " ".join(ask("hold release job").err.split())
+    assert (ask("hold settle job 0").exit, ask("hold list").out.count("job#")) == (Exit.OK, 0)
+
+
 def test_an_older_cluster_says_what_it_cannot_and_still_lists_all_kinds(ask, server, tmp_path):
     server.accepts = server.bank.version = TRANSACTIONS_SINCE
     for line in (STAY, "account update ann --velocity out/day=1"):
