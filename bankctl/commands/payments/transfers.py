@@ -174,6 +174,8 @@ def send_once(
         when = (f"{PAST_TENSE[kind]} on {to_the_millisecond(result.time_ns)}, nothing moved now",)
         if kind is LegKind.HOLD:
             warn_if_ended(context, result)
+        elif kind is LegKind.TRANSFER:
+            _warn_if_refunded(context, result)
     text = "   ".join([text_of(context, result), *when])
     context.conclude(Record(COLUMNS, {**row_of(result), "repeated": is_repeated or None}, text))
     return Exit.OK
@@ -185,6 +187,14 @@ def warn_if_ended(context: CommandContext, placed: Transfer) -> None:
         hold = Lookups(context, limit_s=LOOK_S).hold(placed.tx_id, at_least=placed.index)
         if hold is not None and hold.state is not HoldState.OPEN:
             context.printer.warn(f"hold {placed.tx_id} {hold_fate(hold)}; to reserve money now, use a new id")
+
+
+def _warn_if_refunded(context: CommandContext, paid: Transfer) -> None:
+    """Warn if a repeated transfer was paid back since. The answer shows it as it was made."""
+    with suppress(BankError, CommandFailed):
+        if now := Lookups(context, limit_s=LOOK_S).refunded([paid.tx_id]).get(paid.tx_id):
+            extent = "" if now.reversed == now.amount else " in part"
+            context.printer.warn(f"transfer {paid.tx_id} was refunded{extent} since; to pay again, use a new id")
 
 
 def refusal(context: CommandContext, result: Transfer, error: BankError, *, is_repeated: bool) -> CommandFailed:

@@ -103,7 +103,7 @@ def reverse_selected(
         raise usage(
             error.refusal.message, "divide it with --since and --until, and begin with the latest part"
         ) from None
-    if caller is None and (warning := _warning_of_callers(plan)):
+    if caller is None and (warning := _warning_of_callers(plan, prefix)):
         printer.warn(warning)
     for warning in _warnings(plan, holds=holds, keep_dates=keep_dates):
         printer.warn(warning)
@@ -153,20 +153,23 @@ def _send(context: CommandContext, plan: UndoPlan) -> UndoResult:
         return context.bank.undo(plan, timeout_s=context.left_s(), on_progress=note_progress)
 
 
-def _warning_of_callers(plan: UndoPlan) -> str | None:
-    """Return a warning if several callers made the selected payments.
+def _warning_of_callers(plan: UndoPlan, prefix: str | None) -> str | None:
+    """Return a warning if several callers made the selected payments, or if one has paid from outside the prefix.
 
     Labels and references cover the whole bank, so two tenants may have used the same one. That is not an error, because
     one job may also use several tokens. Payments that are already reversed count, too: after one tenant's undo, a
     second run would take back only the other tenant's payments.
     """
     counts = Counter(reversal.payment.transaction.caller for reversal in plan.reversals)
+    hint = "to undo only the payments of one caller, add --caller NAME"
     if len(counts) < 2:
+        payers = {leg.source for reversal in plan.reversals for leg in reversal.payment.legs}
+        if prefix and any(counts) and not any(payer.startswith(prefix) for payer in payers):
+            return f"{next(iter(counts))} made the selected payments, from accounts outside {prefix} ({hint})"
         return None
     largest_first = sorted(counts, key=lambda name: (-counts[name], name))
     shares = [f"{counts[name]:,} by {name or 'a caller without a name'}" for name in largest_first[:NAMED_MAX]]
     listed = ", ".join(shares) + (", ..." if len(counts) > NAMED_MAX else "")
-    hint = "to undo only the payments of one caller, add --caller NAME"
     return f"{len(counts):,} callers made the selected payments: {listed} ({hint})"
 
 

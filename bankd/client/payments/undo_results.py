@@ -107,7 +107,8 @@ class UndoResult:
 
     A reversal that took effect has what it really moved or released, which for a hold may differ from the plan.
     `left_out` has the payments that captured a part of such a hold after the plan was made. They are not paid back, and
-    a new plan has them. The undo is complete only if `refused`, `left_out` and the plan's `left_out` are all empty.
+    a new plan has them. The undo is complete only if `refused` and `left_out` are empty, and so are the plan's
+    `left_out` and `refunds`.
     """
 
     reversals: tuple[Reversal, ...]

@@ -81,6 +81,24 @@ def test_a_file_of_one_caller_gets_no_warning_even_if_another_has_refunded_it(ru
         assert (ran.exit, ran.err, gains()) == (Exit.OK, "", {})
 
 
+def test_a_tenant_is_told_if_only_another_tenants_payment_matches(run, pay):
+    pay("bob", "foreign", "ada:ben")
+    pay("ada", "own", "ada:ben")
+    undo = "reverse --prefix ada: --dry-run --label batch="
+    assert "bob made the selected payments, from accounts outside ada:" in run("ada", f"{undo}foreign").err
+    assert "--caller" not in run("ada", f"{undo}own").err
+
+
+def test_a_repeated_transfer_says_that_it_was_refunded(run):
+    transfer = "transfer ada:firm supplier 5.00 --tx-id fee"
+    assert [run("admin", transfer).err for _ in range(2)] == ["", ""]
+    run("admin", "reverse fee --amount 1.00")
+    assert "fee was refunded in part since" in run("admin", transfer).err
+    run("admin", "reverse fee")
+    repeated = run("admin", transfer)
+    assert (repeated.exit, "fee was refunded since; to pay again, use a new id" in repeated.err) == (Exit.OK, True)
+
+
 def test_an_administrator_who_follows_the_denial_undoes_only_that_file(run, pay, gains):
     pay("ada", "denied", "ada:ben", "supplier")
     pay("bob", "denied", "bob:zoe")
