@@ -274,8 +274,8 @@ class AccountOperations(Client, Protocol):
     ) -> AccountsPage:
         """Return a page of at most `limit` accounts (1 to 1,000), in byte order of their ids.
 
-        For the next page, pass this page's `next_page_token` as `page_token`. With `after`, the first page begins
-        after that id.
+        For the next page, pass this page's `next_page_token` as `page_token`, and `prefix` and all other conditions
+        again, because the token does not remember them. With `after`, the first page begins after that id.
 
         With `system`, the page includes the accounts whose ids begin with "@".
 
@@ -283,7 +283,7 @@ class AccountOperations(Client, Protocol):
 
         `expires_before` selects the accounts that are not closed, and whose `spend_until` is at or before that time.
         Accounts that have expired are included. A date means the start of that day in UTC, as for `spend_until`. Like
-        `labels`, it goes by the present settings, even with `at` or `at_index`. Pass it again for every page.
+        `labels`, it goes by the present settings, even with `at` or `at_index`.
 
         With `at_index`, the page shows the accounts as they were right after that log index. To list all accounts as of
         one moment, pass the `index` of the first page as the `at_index` of all others. `iter_accounts` does this for
