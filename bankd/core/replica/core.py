@@ -32,6 +32,7 @@ See docs/reference/rules.md for codes such as K15.
 """
 
 from collections.abc import Sequence
+from itertools import takewhile
 from typing import Final, assert_never
 
 from bankd.core.ledger.core import Ledger
@@ -225,6 +226,11 @@ class Replica:
         return self._unreadable is not None and self._unreadable is self._applier.wanted
 
     @property
+    def awaited_rows(self) -> RowsWanted | None:
+        """The rows of history files that the driver is reading for the next entry. Nothing is applied meanwhile."""
+        return None if self.is_stuck else self._applier.wanted
+
+    @property
     def is_quarantined(self) -> bool:
         """Whether this node's state is known to be wrong. It then refuses calls and sends nothing to its peers."""
         return self._comparison.diverged is not None
@@ -283,17 +289,26 @@ class Replica:
                 self.raft.finish_refill()
             case AgeWanted():  # Find out how stale this node's state is.
                 self._reads.refresh_age(now_ns)
-            case DiskHangs():
-                # Refuse the reads that wait for further commits, and the snapshot calls. A refusal makes clients ask
-                # another node, and a timeout does not.
-                self._answer_all(self._reads.take_beyond(self.raft.commit_index), refusals.disk_hangs())
-                self.snapshots.refuse_calls(refusals.disk_hangs(), self._answer)
+            case DiskHangs(last_index=last_index):
+                self._give_up_beyond(last_index)
             case HistoryRead():
                 self._take_history(event)
             case _:  # All other events are about snapshots.
                 self.snapshots.step(event, self._answer)
                 self.ledger = self._applier.ledger  # a snapshot from the leader replaces it
                 self._report_backlog()
+
+    def _give_up_beyond(self, last_index: LogIndex) -> None:
+        """End the calls that wait for a later entry, and the snapshot calls.
+
+        An answer makes clients ask another node, and a timeout does not.
+        """
+        self._answer_all(self._reads.take_beyond(last_index), refusals.disk_hangs())
+        self.snapshots.refuse_calls(refusals.disk_hangs(), self._answer)
+        if not self.leads:  # It may have been elected since the driver sent the event.
+            reachable = takewhile(lambda entry: entry.index <= last_index, self._applier.backlog)
+            for reply_to in self._writes.take_unresolved(reachable):
+                self._answer(reply_to, refusals.outcome_unknown(self.raft.leader_id))
 
     def _take_history(self, event: HistoryRead) -> None:
         """Pass rows from history files to the reads and the entry that wait for them. No result means a failed read."""

@@ -11,6 +11,7 @@ from bankd.server.node.tasks import run as tasks
 from bankd.simulator.history.records import BalanceFound
 from bankd.storage.files.file_names import REFERENCES_SUFFIX
 from bankd.storage.replica import manager
+from bankd.storage.replica.history_jobs import HistoryJobs
 from bankd.types import NodeId
 from tests.faults.in_process.harness.client import open_two
 from tests.faults.in_process.steps import FILE_ROWS, install, pay, spilled_rows, wait_spilled
@@ -262,3 +263,30 @@ async def test_a_leader_that_cannot_read_what_an_entry_needs_lets_another_node_l
     await pay(client, 1, first=40)
     stuck = cluster.node(leader).replica
     await cluster.wait_until(lambda: not stuck.is_stuck and stuck.ledger.applied_index == stuck.raft.commit_index)
+
+
+@pytest.mark.faults
+async def test_a_leader_whose_read_for_an_entry_hangs_lets_another_node_lead(cluster, client, monkeypatch):
+    await open_two(client)
+    await pay(client, 40)
+    await wait_spilled(cluster, 4 * FILE_ROWS)
+    leader = await cluster.wait_leader()
+    node, hung = cluster.node(leader), []
+    jobs = node._inline_reads._jobs
+    read_later = HistoryJobs.read_later
+    monkeypatch.setattr(
+        HistoryJobs,
+        "read_later",
+        lambda self, wanted: hung.append(wanted) if self is jobs else read_later(self, wanted),
+    )
+    again = await client.bank.try_transfer("a", "b", 1, tx_id="t0", timeout_s=20)
+    assert (again.ok, cluster.node(leader).replica.leads) == (True, False)
+    assert "has not finished a read" in node_status(node).shortages[0].text
+    await pay(client, 1, first=40)
+    async with cluster.client(leader) as reader:
+        assert await reader.balance("b") == BalanceFound(41)
+    monkeypatch.undo()
+    for wanted in hung:
+        jobs.read_later(wanted)
+    await cluster.wait_until(lambda: node.replica.ledger.applied_index == node.replica.raft.commit_index)
+    assert not node_status(node).shortages

@@ -91,7 +91,7 @@ class Health:
             return "the node is still applying its log"
         if not node.resources.takes_writes and node.stalls.leader_applied_index > node.replica.ledger.applied_index:
             return "the node has no room for new writes, so its data is old"
-        stall = node.stalls.own  # set if this node has stopped storing the log
+        stall = node.stalls.own or node.stalls.hung_read  # set if it has stopped storing or applying the log
         return self.why_stuck() or ("" if stall is None else f"the node {stall.text}")
 
 

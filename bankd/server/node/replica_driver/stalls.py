@@ -1,4 +1,4 @@
-"""Notice a member that responds, but no longer stores the log.
+"""Notice a member that responds, but no longer stores or applies the log.
 
 Such a member looks alive, because heartbeats need no disk. But it does not help to commit, so restarting another node
 may stop all writes. The lag in entries is no reliable sign: a busy follower is thousands behind for a moment, and a
@@ -6,6 +6,8 @@ hung one on a quiet day only three. So a member *stalls* if it lacks an entry th
 
 Each node checks itself, and learns the leader's progress by gossip. The leader also checks its followers, because they
 may run an older release, or their acknowledgements may be lost.
+
+A node also stands still if it stores the log, but an entry waits for a read of a history file that never ends.
 """
 
 import logging
@@ -13,7 +15,8 @@ from collections import deque
 from typing import Final
 
 from bankd.core.gossip.core import Mesh
-from bankd.core.raft.core import Raft
+from bankd.core.ledger.spilled import RowsWanted
+from bankd.core.replica.core import Replica
 from bankd.status import Shortage
 from bankd.types import LogIndex, NodeId, Term
 
@@ -27,19 +30,23 @@ DISK_HANGS: Final = Shortage(
     "log", f"has stopped storing: its disk has not finished a write for {STALL_S} s", refuses_writes=True
 )
 FALLS_BEHIND: Final = Shortage("log", f"has not stored writes that were committed {STALL_S} s ago", refuses_writes=True)
+READ_HANGS: Final = Shortage(
+    "history", f"applies no writes: its disk has not finished a read for {STALL_S} s", refuses_writes=True
+)
 
 
 class Stalls:
     """Remembers how far the log was committed during the last STALL_S. `tick_s` is the length of Raft's tick."""
 
-    def __init__(self, raft: Raft, mesh: Mesh, tick_s: float) -> None:
-        self._raft, self._mesh = raft, mesh
+    def __init__(self, replica: Replica, mesh: Mesh, tick_s: float) -> None:
+        self._replica, self._raft, self._mesh = replica, replica.raft, mesh
         # Wait for at least two ticks, because the first may come right after a write has begun.
         self._stall_ticks = max(2, round(STALL_S / tick_s))
         # Samples are counted, not timed. So a node that was suspended does not blame others for its own pause.
         count = STALL_S // SAMPLE_INTERVAL_S + 1  # Six samples span five intervals.
         # Each sample is (term, commit index). The first is the oldest, and was taken about STALL_S ago.
         self._samples = deque([(Term(0), LogIndex(0))] * count, maxlen=count)
+        self._awaited = deque[RowsWanted | None]([None] * count, maxlen=count)  # `awaited_rows` at each sample
         self._next_sample_s = float("-inf")
         self._logged: Shortage | None = None  # the stall that was logged last; None while there is none
 
@@ -49,7 +56,8 @@ class Stalls:
             return
         self._next_sample_s = now_s + SAMPLE_INTERVAL_S
         self._samples.append((self._raft.term, max(self._raft.commit_index, self.leader_applied_index)))
-        if (stall := self.own) is self._logged:
+        self._awaited.append(self._replica.awaited_rows)
+        if (stall := self.own or self.hung_read) is self._logged:
             return
         self._logged = stall
         if stall is None:
@@ -67,6 +75,19 @@ class Stalls:
     @property
     def disk_hangs(self) -> bool:
         return self._raft.is_disk_stalled(self._stall_ticks)
+
+    @property
+    def hung_read(self) -> Shortage | None:
+        """READ_HANGS if the next entry has waited for one read of history files since the oldest sample."""
+        awaited = self._awaited[0]
+        return READ_HANGS if awaited is not None and awaited is self._replica.awaited_rows else None
+
+    @property
+    def last_reachable_index(self) -> LogIndex | None:
+        """The last entry that this node can apply while its disk hangs, or None if the disk works."""
+        if self.hung_read:
+            return self._replica.ledger.applied_index
+        return self._raft.commit_index if self.disk_hangs else None
 
     @property
     def own(self) -> Shortage | None:

@@ -2,7 +2,7 @@
 
 The node warns, refuses writes, and hands its leadership to a node that has room. A node is *short* of a resource if it
 has too little left to accept writes. A leader that cannot read a history file which the next entry needs (`is_stuck`)
-is treated like one without room, because the others have that file.
+is treated like one without room, because the others have that file. One whose read hangs hands over, too.
 """
 
 import logging
@@ -69,7 +69,7 @@ async def watch_resources(config: Config, environment: Environment, node: Node) 
             candidates = sorted((raft.configuration.voters & connected) - shortages.keys())
             now_s = trio.current_time()
             is_due = now_s - last_transfer_s >= TRANSFER_INTERVAL_S
-            cannot_write = bool(resources.short_of) or node.replica.is_stuck
+            cannot_write = bool(resources.short_of) or node.replica.is_stuck or node.stalls.hung_read
             if cannot_write and node.replica.leads and candidates and is_due:
                 last_transfer_s = now_s
                 # Go round the candidates in the order of their names, so that each one gets its turn.
