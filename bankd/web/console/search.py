@@ -83,6 +83,8 @@ async def search(visit: Visit) -> Values:
             await results.read_as_combinations(rest, day)
             if day is not None:  # as in `Black Friday 21.60` and `ann Good Friday 19.00`
                 await results.read_as_combinations(text, None)
+            if day is not None and not results.has_rows:  # A customer may be called Friday.
+                await results.read_as_name_and_amount(text, None)
     return {
         "text": text,
         "sections": [section for section in results.sections if section.found.rows],
@@ -171,7 +173,7 @@ class _Results:
         by_id = {one.account: one for one in (*filter(is_whole, leading), *named.rows)}
         return attrs.evolve(named, rows=[*by_id.values()])
 
-    async def _read_as_name_and_amount(self, text: str, day: date | None) -> bool:
+    async def read_as_name_and_amount(self, text: str, day: date | None) -> bool:
         """Search `ann 21.60` and `21.60 ann` in Ann's accounts. Return whether the text names any accounts."""
         words = text.split()
         if len(words) < 2:
@@ -194,6 +196,10 @@ class _Results:
             await self._read_as_name_and_words(text, day)
         if not (self._names and self.has_rows):  # A name counts as a word only while nothing is found.
             await self._read_as_words_and_amount(text, day)
+        amount, words = self._split_amount(text)
+        *others, last = words or text.split() or [""]
+        if others and not self.has_rows:  # The name may come last, as in `rent ann` and `rent ann 21.60`.
+            await self._read_as_name_and_words(" ".join([last, *others, amount]), day)
 
     async def _read_as_name_and_words(self, text: str, day: date | None) -> None:
         """Search `ann rent`, `ann today` and `ann rent 21.60` in Ann's accounts."""
@@ -274,7 +280,7 @@ class _Results:
 
     async def read_as_amount(self, text: str, day: date | None) -> None:
         """Search for the text as an amount, alone or with a name. Add a hint if it only looks like an amount."""
-        has_customer = await self._read_as_name_and_amount(text, day)
+        has_customer = await self.read_as_name_and_amount(text, day)
         try:
             amount = Amount.read(text, self.visit.currencies)
         except ValueError as error:

@@ -7,6 +7,7 @@ from contextlib import suppress
 from datetime import date, timedelta
 from decimal import Decimal
 from random import Random
+from unittest.mock import patch
 
 import pytest
 
@@ -258,6 +259,18 @@ def test_a_word_that_finds_nothing_as_an_account_or_a_day_is_tried_as_text(landl
     assert [tx_id for tx_id, _ in lines(page)] == found
     assert said in text_of(page)
     assert [tx_id for tx_id, _ in lines(follow(landlord, page, "Filter"))] == found
+
+
+@pytest.mark.parametrize("text", ["cleaning kim", "cleaning kim 19.00", "19.00 cleaning ann", "monday 3.00"])
+def test_a_name_may_come_last_or_look_like_a_day(tmp_path, text):
+    with open_bank(tmp_path, shared=True) as bank:
+        bank.submit([legs.open("tenant:ann", floor=NO_FLOOR), *map(legs.open, ("owner:kim", "owner:monday"))])
+        bank.transfer("tenant:ann", "owner:kim", 19_00, memo="Cleaning", tx_id="cleaning")
+        bank.transfer("tenant:ann", "owner:monday", 3_00, tx_id="licence")
+        later = notation.today() + timedelta(days=30)  # The payment must not be of last Monday.
+        with console(tmp_path, anonymous="read") as web, patch.object(notation, "today", return_value=later):
+            found = [tx_id for tx_id, _ in lines(web.get("/search", params={"q": text}))]
+    assert found == ["licence" if "monday" in text else "cleaning"]
 
 
 def test_a_word_that_finds_a_payment_as_an_account_is_not_tried_as_text(landlord):
