@@ -60,12 +60,14 @@ Files: {cluster.directory}{"" if kept else " (removed at the end; --keep DIR kee
 
 Type in another terminal:
   export BANKCTL_ENDPOINTS={shell_word(",".join(cluster.endpoints))}
+  export BANKCTL_CONTEXT=default
   {bankctl} transfer alice bob 12.50
   {bankctl} balance bob
   {bankctl} cluster status
   kill -9 {leader.pid:<12} # {leader.name}, the leader
   {bankctl} transfer bob carol 1.00
   {restart_command(leader)} &
+  {bankctl} cluster health --wait
   {bankctl} audit
 
 Ctrl-C here ends everything."""  # noqa: E501

@@ -101,6 +101,8 @@ def test_kept_cluster_continues_and_a_killed_node_is_reported(tmp_path):
     with demo("--keep", str(tmp_path)) as process:
         invitation = read_until(process, "^Ctrl-C here")
         endpoints = re.findall(r"BANKCTL_ENDPOINTS=(\S+)", invitation)[0]
+        # A saved context would add its CA, and the audit would fail while the restarted node is still starting.
+        assert re.search(r"export BANKCTL_CONTEXT=default\n.*cluster health --wait\n[^\n]*audit", invitation, re.DOTALL)
         with SyncBankClient(endpoints, cluster="demo", timeout_s=30.0) as bank:
             bank.transfer("alice", "bob", 25_00)
         (pages,) = re.findall(r"^Dashboard, on each node: (.+)$", invitation, re.MULTILINE)
