@@ -17,7 +17,7 @@ from bankd import Stale, TransferRequest, open_bank, open_bank_async
 from bankd.backup import Archive
 from bankd.base.system.os_files import lock_file
 from bankd.client import BankClient, SyncBankClient
-from bankd.embedded import backup
+from bankd.embedded import backup, shipping
 from bankd.embedded.shipping import Shipping
 from bankd.errors import (
     TRY_LATER,
@@ -32,6 +32,7 @@ from bankd.errors import (
 from bankd.server.node.replica_driver import backup_gate
 from bankd.server.node.tasks import requests
 from bankd.shipper import threads
+from bankd.shipper.folder_notes import FolderNotes
 from bankd.storage.archive.folder_store import FolderStore
 from bankd.storage.files import wait_note
 from bankd.types import AtLeast, Bounded
@@ -205,6 +206,28 @@ def test_delayed_put_of_the_old_instance_makes_no_fork(folder, archive, store, i
                 assert isinstance(payment.exception(), OutcomeUnknown)
                 pay(new, "later")
     assert restored_ids(archive, folder.parent) == ["old" if is_put_first else "new", "later"]
+
+
+@slow
+def test_start_that_loses_to_the_old_instance_may_restore_even_if_its_disk_is_slow(folder, archive, store, monkeypatch):
+    def pay_first(name):
+        if "/log/" in name:
+            store.before_put = lambda name: None
+            pay(old)
+
+    def note_slowly(notes, replacement):
+        note(notes, replacement)
+        time.sleep(3 * shipping.CONFIRMED_POLL_S)
+
+    note = FolderNotes.note_replacement
+    monkeypatch.setattr(FolderNotes, "note_replacement", note_slowly)
+    monkeypatch.setattr(shipping, "CAN_RESTORE_S", GIVE_UP_S)
+    with waiting(folder, archive) as old:
+        Archive(archive).restore(restored := folder.with_name("new"))
+        store.before_put = pay_first
+        with pytest.raises(BankReplaced) as refused:
+            waiting(restored, archive)
+    assert refused.value.can_restore
 
 
 @slow
