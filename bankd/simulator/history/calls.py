@@ -111,6 +111,7 @@ class Component:
 
     calls: list[HistoryCall]
     times: Times  # the timestamps of log entries, from the whole history
+    needs_trail: bool = False  # Its bank must remember the order of the writes, which only a FullBank does.
 
     @cached_property
     def is_plain(self) -> bool:
@@ -118,7 +119,7 @@ class Component:
 
     def bank(self) -> Bank | FullBank:
         """Return an empty bank that knows the rules which these calls need."""
-        return Bank() if self.is_plain else FullBank(self.times)
+        return Bank() if self.is_plain and not self.needs_trail else FullBank(self.times)
 
     @cached_property
     def returns(self) -> list[HistoryCall]:

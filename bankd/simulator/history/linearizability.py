@@ -8,9 +8,9 @@ outcome has no return: it took effect at any time after its call, or never. No v
 The history is split into independent components (`calls`). Each component goes through up to three steps:
 
 1. `all_orders` with little work: enough for histories with few concurrent calls.
-2. Answers that exclude each other are a violation (`effects`). Otherwise an order is proposed and replayed
-   (`proposal`). That decides nearly every right history with many concurrent calls or many unknown outcomes. With
-   transactions, the proposal follows the log indexes (`legs.log_order`).
+2. An order is proposed and replayed. The first proposal follows the log indexes (`legs.log_order`). Plain transfers get
+   a second one from their balances (`proposal`), unless answers exclude each other, which is a violation (`effects`).
+   That decides nearly every right history with many concurrent calls or many unknown outcomes.
 3. `all_orders` again, with the full budget.
 
 Finding an order is NP-hard. So the work is bounded, and there is a third verdict, undecided. That is also the verdict
@@ -101,9 +101,11 @@ def _violation_in(component: Component, work_max: int) -> Explanation | None:
 
 def _proposal_succeeds(component: Component, work_max: int) -> bool:
     """Do step 2, and return whether the proposed order gives the recorded answers. Raises Contradiction."""
-    if component.is_plain:  # It has no transactions, holds, currencies or reversals, so balances alone decide.
-        return has_order(component, work_max)
-    return gives_the_answers(proposed_order(component, work_max // 4), component)
+    follows_log = not component.is_plain or any(call.index is not None for call in component.calls)
+    if follows_log and gives_the_answers(proposed_order(component, work_max // 4), component):
+        return True
+    # Without transactions, holds, currencies and reversals, the balances alone suggest an order.
+    return component.is_plain and has_order(component, work_max)
 
 
 def explained(orders: AllOrders) -> Explanation:

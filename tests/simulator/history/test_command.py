@@ -15,7 +15,7 @@ from bankd.simulator.history.json_lines import line_of
 from bankd.simulator.history.linearizability import Searched, Verdict, search
 from bankd.simulator.history.records import Record
 from bankd.types import Bounded
-from tests.simulator.history.table import Table, usual
+from tests.simulator.history.table import Table, usual, without_indexes
 
 
 def written(path: Path, records: Sequence[Record]) -> str:
@@ -114,7 +114,8 @@ def test_undecided_search_exits_with_6(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(command, "search", partial(search, work_max=3))
-    assert main(["check-history", written(tmp_path, usual().records), "--checker", "both"]) == 6
+    records = [*map(without_indexes, usual().records)]  # The indexes would give the order away.
+    assert main(["check-history", written(tmp_path, records), "--checker", "search"]) == 6
     assert "search: undecided" in capsys.readouterr().out
 
 

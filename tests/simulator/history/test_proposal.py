@@ -11,7 +11,7 @@ import pytest
 from bankd.simulator.history.calls import components_of
 from bankd.simulator.history.effects import effects_of
 from bankd.simulator.history.json_lines import read_history
-from bankd.simulator.history.linearizability import Verdict, search
+from bankd.simulator.history.linearizability import EASY_WORK, Verdict, search
 from bankd.simulator.history.proposal import gives_the_answers, has_order
 from bankd.simulator.history.records import Balance, BalanceFound, Move, Moved, NotFound, OutcomeOf, Record
 from bankd.simulator.history.unknown import Unknown
@@ -33,6 +33,13 @@ def test_recording_of_real_nodes_whose_leader_was_killed_is_decided(file: Path, 
         records = list(read_history(lines, file.name))
     records = records if indexed else list(map(without_indexes, records))
     assert search(records, work_max=STEPS_MAX).verdict is Verdict.LINEARIZABLE
+
+
+def test_log_indexes_decide_concurrent_batches_whose_order_no_balance_shows() -> None:
+    [file] = [file for file in RECORDINGS if "batches" in file.name]
+    with gzip.open(file) as lines:
+        records = list(read_history(lines, file.name))
+    assert search(records, work_max=EASY_WORK).verdict is Verdict.LINEARIZABLE
 
 
 @pytest.mark.seeds

@@ -19,6 +19,8 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby
 from typing import Final
 
+import attrs
+
 from bankd.simulator.history.all_orders import AllOrders, State, WorkExhausted
 from bankd.simulator.history.calls import Component, HistoryCall, agrees
 from bankd.simulator.history.decisions import Finding
@@ -202,6 +204,7 @@ def proposed_order(component: Component, work_max: int) -> list[HistoryCall]:
     """Return the real calls in the order that the log indexes suggest. It may be wrong or incomplete."""
     real_time = RealTime()
     placed = Claims(component, real_time).placed(real_time.bounds())
+    placed = attrs.evolve(placed, component=attrs.evolve(placed.component, needs_trail=True))
     orders = LogOrders(placed, work_max)
     try:
         if not orders.has_right_order():
