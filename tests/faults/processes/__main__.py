@@ -12,6 +12,7 @@ import pytest
 from bankd.errors import Exit
 from tests.faults.processes import episode
 from tests.faults.processes.harness.injectors import INJECTORS
+from tests.faults.processes.harness.verdict import require_mostly_decided, verdicts
 
 
 def main():
@@ -31,6 +32,7 @@ def main():
     except KeyboardInterrupt:
         print(f"interrupted; `make faults SEED={seed}` continues", file=sys.stderr)
         status = Exit.INTERRUPTED
+    require_mostly_decided(verdicts)
     episodes, minutes = seed - options.seed, (time.monotonic() - began_s) / 60
     print(f"{episodes} episodes of {len(INJECTORS)} faults in {minutes:.1f} minutes: nothing lost, nothing doubled")
     return status

@@ -8,7 +8,7 @@ from bankd.errors import DeadlineExceeded, Overloaded, Unavailable
 from bankd.local import answers
 from bankd.simulator.history import witness
 from bankd.simulator.history.json_lines import line_of
-from bankd.simulator.history.linearizability import search
+from bankd.simulator.history.linearizability import Verdict, search
 from bankd.simulator.history.records import Move, Moved, Transacted
 from bankd.types import TransferStatus
 from tests.faults.processes.harness.load import ACCOUNTS, OPENING
@@ -17,6 +17,8 @@ from tests.waiting import GIVE_UP_S, wait_until
 
 HISTORY = "history.jsonl"  # for `bankd check-history`
 FAULTS_SHOWN_MAX = 10
+
+verdicts = []  # of the search, for each history that this process has judged
 
 
 def judge(cluster, load):
@@ -37,9 +39,18 @@ def judge(cluster, load):
         check_digests(client, cluster.endpoints)
     path = cluster.directory / HISTORY
     path.write_text("\n".join(map(line_of, history)))
-    faults = [f"{finding.promise}: {finding.text}" for finding in witness.check(history)[:FAULTS_SHOWN_MAX]]
-    faults += search(history).window  # whatever the indexes say; a history too long to be decided passes
+    report, searched = witness.examine(history), search(history)  # The search trusts no index.
+    verdicts.append(searched.verdict)
+    faults = [f"{finding.promise}: {finding.text}" for finding in report.findings[:FAULTS_SHOWN_MAX]]
+    faults += searched.window
     assert not faults, "\n".join([f"{path} contradicts itself:", *faults])
+    assert 2 * report.unjudged <= report.operations, f"the witness gave up on most of {path}"
+
+
+def require_mostly_decided(verdicts):
+    """One history may be too hard for the search. If most are, the tests pass without its check."""
+    undecided = verdicts.count(Verdict.UNDECIDED)
+    assert 2 * undecided <= len(verdicts), f"the search left {undecided} of {len(verdicts)} histories undecided"
 
 
 def check_transactions(client, history, balances):
