@@ -134,7 +134,7 @@ def batch(
         if isinstance(error, SentBefore):
             add_refunds(error, Refunds(context, as_of().index if dry_run else None), context.id_prefix)
         if dry_run and isinstance(error, PartlyPaid):
-            with suppress(CommandFailed):  # The faults of the file matter more than any other refusal.
+            with suppress(CommandFailed, BankError):  # The faults of the file matter more than any other refusal.
                 dry.print_recorded(context, error.plan, start)
         raise refuse_file(context, file, error) from None
     confirms = not dry_run and wants_confirmation(context, confirm=confirm, yes=yes)

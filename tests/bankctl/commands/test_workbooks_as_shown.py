@@ -11,7 +11,7 @@ import pytest
 
 from bankctl.batch.source.xlsx_sheets import Book
 from bankd.client import SyncBankClient
-from bankd.errors import Exit
+from bankd.errors import Code, Exit, NotAllowed, Refusal
 from tests.bankctl.workbooks import SHEET, formatted, parts_of, workbook, zipped
 
 HEADER = ["from", "to", "amount"]
@@ -284,6 +284,16 @@ def test_faults_of_a_partly_paid_file_come_before_a_refusal_of_its_dry_run(ask, 
     ask("batch - --format csv", stdin=b"from,to,amount,tx_id\nfirm,ann,20,a\n")
     rows = [["firm", "ann", 20, "a", ""], ["firm", "ben", (1900, "General", "struck"), "b", "x"]]
     ran = ask("batch - --dry-run --units major", stdin=formatted([[*HEADER, "tx_id", "reference"], *rows]))
+    assert (ran.exit, "C3 is struck through" in ran.err, "paid already" in ran.err) == (Exit.USAGE, True, True), ran
+
+
+def test_faults_of_a_partly_paid_file_come_before_a_denial_of_its_dry_run(ask, bank, monkeypatch):
+    def deny(*_, **__):
+        raise NotAllowed(Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", "not allowed"))
+
+    pay_as_before(ask, monkeypatch, 1)
+    monkeypatch.setattr(SyncBankClient, "dry_run", deny)
+    ran = ask("batch - --dry-run", stdin=payroll((20, "0.00"), STRUCK))
     assert (ran.exit, "C3 is struck through" in ran.err, "paid already" in ran.err) == (Exit.USAGE, True, True), ran
 
 
