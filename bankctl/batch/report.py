@@ -13,7 +13,7 @@ import attrs
 
 from bankctl.batch.plan import Step
 from bankctl.batch.refunded import Refunds
-from bankctl.batch.tally import error_words
+from bankctl.batch.tally import error_words, in_summary
 from bankctl.ledger.causes import cause
 from bankctl.ledger.outcomes import STATUS, WORDS, optional_columns, row_of
 from bankctl.ledger.rows import EXCEEDED, leg_columns
@@ -230,4 +230,4 @@ class Sums:
     def lines(self) -> Iterator[str]:
         for words, sums in self._sums.items():
             amounts = [format_money(total, currency.exponent, currency.code) for currency, total in sums.items()]
-            yield f"{words}: {', '.join(amounts)}"
+            yield f"{in_summary(words)}: {', '.join(amounts)}"

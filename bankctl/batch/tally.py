@@ -129,9 +129,14 @@ class Tally:
         self._context.reached = Reached(self._summary(counts), self._resume_hint, metadata)
 
     def _summary(self, counts: Counter[str]) -> str:
-        parts = ", ".join(f"{count} {words}" for words, count in counts.items())
+        parts = ", ".join(f"{count} {in_summary(words)}" for words, count in counts.items())
         return f"{self._size}: {parts or 'nothing to do'}"
 
 
 def error_words(reason: str) -> str:
     return reason.lower().replace("_", " ")
+
+
+def in_summary(words: str) -> str:
+    """Return an outcome as a summary names it. An earlier run may have paid a row that this run has not sent."""
+    return "not tried in this run" if words == error_words(NOT_SENT.reason) else words

@@ -116,7 +116,7 @@ def test_lack_of_memory_after_a_payment_says_what_was_paid(ask, monkeypatch):
     monkeypatch.setattr("bankctl.batch.plan.Plan.chunks", first_chunk_only)
     ran = ask("batch - --format csv", stdin=b"from,to,amount\nacct1,acct2,2.50\nacct1,acct2,1.00\n")
     assert (ran.exit, "nothing was changed" in ran.err) == (Exit.UNAVAILABLE, False)
-    assert "bankctl has run out of memory; 2 rows: 1 committed, 1 not sent" in ran.err
+    assert "bankctl has run out of memory; 2 rows: 1 committed, 1 not tried in this run" in ran.err
     assert "send the same file again" in ran.err
 
 

@@ -67,8 +67,8 @@ def write_to(server, tmp_path):
 @pytest.mark.parametrize(
     ("line", "stdin", "said"),
     [
-        (f"{SEND} -q", PAYMENTS, f"5 rows: 2 committed, 3 not sent {SEND_AGAIN}"),
-        (IMPORT, ACCOUNTS, "5 rows: 2 opened, 3 not sent (run the same command again"),
+        (f"{SEND} -q", PAYMENTS, f"5 rows: 2 committed, 3 not tried in this run {SEND_AGAIN}"),
+        (IMPORT, ACCOUNTS, "5 rows: 2 opened, 3 not tried in this run (run the same command again"),
         ("transfer acct1 acct2 1.00 --tx-id t", b"", "complete: acct1 -> acct2  1.00   committed   index 3   id t"),
     ],
 )
@@ -118,7 +118,7 @@ def test_a_lost_cluster_is_reported_also_where_notes_are_not(ask, server, flag):
     )  # the currencies, two ids of the first row, the last index, look-alikes, a chunk
     ran = ask(f"{SEND} {flag}", stdin=PAYMENTS)
     assert ran.exit is Exit.UNAVAILABLE
-    said = f"another cluster answers; 5 rows: 2 committed, 2 wrong cluster, 1 not sent {SEND_AGAIN}"
+    said = f"another cluster answers; 5 rows: 2 committed, 2 wrong cluster, 1 not tried in this run {SEND_AGAIN}"
     assert (ran.err if flag == "-q" else f"error: WRONG_CLUSTER: {ran.error['message']}\n").endswith(said)
 
 
@@ -133,7 +133,10 @@ def test_an_import_whose_time_is_up_counts_its_rows(ask, server, monkeypatch):
     monkeypatch.setattr(account_import.CommandContext, "left_s", left_s)
     ran = ask(f"{IMPORT} --timeout 9s", stdin=ACCOUNTS)
     assert ran.exit is Exit.UNAVAILABLE
-    assert ran.err == "5 rows: 2 opened, 3 not sent (run the same command again: no account is opened twice)\n"
+    assert (
+        ran.err
+        == "5 rows: 2 opened, 3 not tried in this run (run the same command again: no account is opened twice)\n"
+    )
 
 
 def test_an_export_that_was_forced_is_continued_without_force(ask, server, tmp_path):

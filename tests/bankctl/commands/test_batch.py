@@ -290,11 +290,24 @@ def test_after_an_unknown_outcome_nothing_more_is_sent_and_the_file_can_be_sent_
     assert ran.exit is Exit.OUTCOME_UNKNOWN
     assert outcomes(ran.lines) == [("committed", CHUNK_ROWS), ("OUTCOME_UNKNOWN", CHUNK_ROWS), ("NOT_SENT", 1)]
     assert ran.err == (
-        "2001 rows: 1000 committed, 1000 outcome unknown, 1 not sent (send the same file again: "
+        "2001 rows: 1000 committed, 1000 outcome unknown, 1 not tried in this run (send the same file again: "
         "no row takes effect twice)\n"
     )
     assert ask("batch - --format csv", stdin=file.replace(b"acct1", b"rich")).exit is Exit.OK
     assert ask("balance acct2 -o json").json["balance"] == "2001"
+
+
+def test_interrupted_repeat_does_not_say_that_paid_rows_were_never_sent(ask, monkeypatch):
+    def interrupt(*_):
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr("bankctl.batch.tally.CHUNK_ROWS", 1)
+    file = b"from,to,amount\nacct1,acct2,1.00\nacct1,acct2,2.00\n"
+    assert ask("batch - --format csv", stdin=file).exit is Exit.OK
+    monkeypatch.setattr("bankctl.batch.sender.find_missing", interrupt)
+    ran = ask("batch - --format csv -o csv", stdin=file)
+    assert "2 rows: 1 already paid, 1 not tried in this run (send the same file again" in ran.err
+    assert ",NOT_SENT," in ran.lines[-1]
 
 
 @pytest.mark.slow
