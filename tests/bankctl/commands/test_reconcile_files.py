@@ -513,3 +513,25 @@ def test_the_rows_with_quotes_in_the_manual_are_read_as_it_says():
 def test_two_stray_quotes_swallow_no_row():
     assert "lines 2 to 4" in faults('reference,amount,text\na,1280.00,"Blue Door ca\nx,-500.00,rent\ny,-6.00,hose 3"\n')
     assert read('reference,amount,text\na1,125.00,"Ann\nCalle Mayor, 5, Madrid"\nb2,-30.00,\n') == (BOTH, "")
+
+
+@pytest.mark.parametrize(
+    ("cell", "booked", "reference"),
+    [
+        ('="00123"', {"00123"}, "00123"),
+        ('"=""00123"""', {"00123"}, "00123"),
+        ('="00123"', set(), "00123"),
+        ('="a ""b"""', set(), 'a "b"'),
+        ('="00123"', {"00123", '="7"'}, "00123"),
+        ('="00123"', {"00123", '="00123"'}, '="00123"'),
+        ('="00123"', {'="7"'}, '="00123"'),  # This ledger keeps the formulas, so another month may have this one.
+        ('\'="00123"', {"00123"}, '="00123"'),
+        ('="1"&"2"', set(), '="1"&"2"'),
+    ],
+)
+def test_reference_in_a_formula_is_its_text_unless_the_ledger_has_the_formula(cell, booked, reference):
+    assert read(f"{HEAD}{cell},5.00\n", booked=booked) == ([(reference, 5_00)], "")
+
+
+def test_json_has_no_formulas():
+    assert read(json.dumps({"reference": '="1"', "amount": 500}), booked={"1"})[0] == [('="1"', 5_00)]

@@ -62,6 +62,8 @@ DOUBT_ADVICE: Final[Mapping[Cause, str]] = {
 }
 
 _MINOR_UNITS: Final = re.compile(r"-?[0-9]{1,19}")
+# Exports write ="00123", so that a spreadsheet keeps the zeros. Quotes inside the text are doubled.
+_TEXT_FORMULA: Final = re.compile(r'="((?:[^"]|"")*+)"')
 
 
 @attrs.frozen
@@ -95,6 +97,7 @@ class FileReader:
     # `read` sets this function. It suggests --minus flags with which more rows would match the ledger.
     advise_on_signs: Advise = attrs.field(init=False)
     _left_out: LeftOut = attrs.Factory(LeftOut)
+    _has_booked_formulas: bool = False  # Some reference in the ledger has the form ="00123".
 
     def read(self, source: Source) -> list[FileRow]:
         """Return the payments of the file, and then its fees. Raises BatchInvalid."""
@@ -107,6 +110,7 @@ class FileReader:
         """Run the four steps that the module's docstring describes."""
         # Start with no warnings, because a file in an unknown encoding is read twice.
         self.warnings, self._left_out = [], LeftOut()
+        self._has_booked_formulas = any(map(_TEXT_FORMULA.fullmatch, self.booked))
 
         # Step 1: find the cells of each row.
         source = table.source
@@ -240,7 +244,7 @@ class FileReader:
     def _entry(self, row: Row, source: Source, reading: Reading, amounts: Amounts) -> Entry:
         """Parse one row of the file. Raises ValueError if a cell is not what its column says."""
         cells = row.cells
-        reference = reference_of(row.cells, reading)
+        reference = self._reference(cells, reading)
         if reference not in self.booked and balance_labels(row, reference):
             self.warnings.append(f"line {row.line} is read as a payment, but may be a balance (if so, do not book it)")
         is_total = TOTAL.fullmatch(reference) is not None and reference not in self.booked
@@ -258,6 +262,19 @@ class FileReader:
             entry.fee_direction = tidy(str(cells.get("fee_direction", "")))
             entry.fees = [self._figure(name, cells.get(name, "0"), source, amounts)[0] for name in self.fees.columns]
         return entry
+
+    def _reference(self, cells: NamedCells, reading: Reading) -> str:
+        """Return the reference of a row, which is 00123 for the CSV cell ="00123". Raises ValueError.
+
+        `batch` sends such a cell as it is, so the ledger may have the formula itself. `booked` covers only the period.
+        If it has neither form, its other references show which form to look for in other periods.
+        """
+        reference = reference_of(cells, reading)
+        formula = _TEXT_FORMULA.fullmatch(tidy(str(cells.get("reference", "")))) if reading.is_csv else None
+        if formula is None or reference in self.booked:
+            return reference
+        text = tidy(formula[1].replace('""', '"'))
+        return reference if self._has_booked_formulas and text not in self.booked else text
 
     def _figure(self, column: str, cell: object, source: Source, amounts: Amounts) -> tuple[int, bool]:
         """Return a cell in minor units, and whether it has a mark such as DR (debit). Raises ValueError."""
