@@ -85,11 +85,15 @@ class Naming:
         """Return the headings of a row. An empty one becomes its column number if a flag refers to that number.
 
         For example, `--ignore 3` gives an empty third heading the name "3". In an external statement --column does
-        this instead, as in `--column 3=amount`.
+        this, too, as in `--column 3=amount`.
         """
-        named = self.renamed if layout.is_external_statement else self.ignored
+        named = self.named_by_flags(layout)
         numbered = ((str(number), cell) for number, cell in enumerate(cells, 1))
         return [number if number in named and not to_key(cell) else cell for number, cell in numbered]
+
+    def named_by_flags(self, layout: Layout) -> Collection[str]:
+        """Return the names in the flags that may be the number of a column without a heading."""
+        return {*self.ignored, *self.renamed} if layout.is_external_statement else self.ignored
 
     def missing(self, keys: Collection[str], layout: Layout) -> list[str]:
         """Return the required columns that a file with these keys lacks."""

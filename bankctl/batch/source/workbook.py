@@ -26,7 +26,7 @@ Limits: those of `xlsx_parts`, and `_csv_bytes_max`.
 
 import re
 import zlib
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import date, datetime
 from io import BytesIO
@@ -57,6 +57,7 @@ HIDDEN: Final = "this row is hidden or filtered out (show all rows, and delete t
 AS_TEXT: Final = "format the column as text, and type the value again"
 
 _LINE_BREAK: Final = re.compile(r"[\r\n]+")
+_COLUMN_NUMBER: Final = re.compile(r"[1-9][0-9]{0,4}")
 _ZEROS: Final = re.compile(r"0+")  # the number format that shows 101 as 000101
 _SURROGATE: Final = re.compile(r"[\ud800-\udfff]")  # An _xHHHH_ escape can produce a lone surrogate.
 # What a damaged file raises. `zipfile` has RuntimeError for a part with a password, or with a feature that it lacks.
@@ -156,11 +157,27 @@ def _csv_bytes_max(source: Source) -> int:
 def _header_of(sheet: Sheet, layout: Layout, source: Source) -> Header:
     """Find the header among the first rows of a sheet. Raises BatchInvalid."""
     rows = ((row.number, _headings(row, source.naming)) for row in islice(sheet.rows(), TITLE_ROWS_MAX))
-    text = _encode_csv(rows, width=0, bytes_max=_csv_bytes_max(source)).decode()
+    width = _last_numbered_column(sheet, source.naming.named_by_flags(layout))
+    text = _encode_csv(rows, width, _csv_bytes_max(source)).decode()
     try:
         return find_header(text, layout, source.naming)
     except ValueError as error:
         raise BatchInvalid([Fault(*error.args)]) from None
+
+
+def _last_numbered_column(sheet: Sheet, names: Collection[str]) -> int:
+    """Return the last column that has a value, and whose number is among `names`, or else 0.
+
+    A sheet stores no empty cells, so its header ends at the last heading. The header must be padded to reach the column
+    that `--ignore 4` means.
+    """
+    numbers = {int(name) for name in names if _COLUMN_NUMBER.fullmatch(name)}
+    last = 0
+    for row in sheet.rows() if numbers else ():
+        last = max(numbers.intersection(row.cells) | {last})
+        if last == max(numbers):
+            break
+    return last
 
 
 def _headings(row: Row, naming: Naming) -> Texts:

@@ -12,39 +12,17 @@ import pytest
 from bankctl.batch.source.xlsx_sheets import Book
 from bankd.client import SyncBankClient
 from bankd.errors import Code, Exit, NotAllowed, Refusal
+from tests.bankctl.commands.payrolls import CONFIRM, HEADER, RECONCILE, paid, pay_as_before, warnings_of
+from tests.bankctl.commands.payrolls import bank as bank
 from tests.bankctl.workbooks import SHEET, formatted, parts_of, workbook, zipped
 
-HEADER = ["from", "to", "amount"]
 CENTS, DEBIT, DOLLARS = r"0\.00", '0.00 "Dr"', "[$$-409]0.00"
-CONFIRM = "if the file is right, add --expect-total with the sum from your own records"
-RECONCILE = "reconcile - --account ann --month 2026-11 --signs same"
 STRUCK = (1900, "0.00", "struck")
 SUM = "<c><f>SUM(C2:C2)</f><v>1900</v></c>"
 
 
-@pytest.fixture
-def bank(server):
-    with SyncBankClient(server.address) as bank:
-        bank.add_currency("EUR", exponent=2, default=True)
-        server.bank.open_account("firm", 1_000_000_00)
-        server.bank.open_account("ann", 0)
-        server.bank.open_account("ben", 0)
-        yield bank
-
-
-def paid(bank):
-    return [bank.get_balance(name).balance for name in ("ann", "ben")]
-
-
 def payroll(to_ann, to_ben):
     return formatted([HEADER, ["firm", "ann", to_ann], ["firm", "ben", to_ben]])
-
-
-def pay_as_before(ask, monkeypatch, rows_sent, flags=""):
-    """Pay 20.00 to ann and 1900.00 to ben, as an older release did from any workbook with these values."""
-    with monkeypatch.context() as patch:
-        patch.setattr("bankctl.batch.plan.Plan.chunks", lambda plan: iter([[*plan.steps()][:rows_sent]]))
-        ask(f"batch - --format csv {flags}", stdin=b"from,to,amount\nfirm,ann,20.00\nfirm,ben,1900.00\n")
 
 
 # Number formats
@@ -415,10 +393,6 @@ def test_account_list_may_show_cents_and_the_currency_of_each_row(ask, bank):
 
 
 # reconcile
-
-
-def warnings_of(ran):
-    return [line.removeprefix("warning: ") for line in ran.err.splitlines() if line.startswith("warning: ")]
 
 
 @pytest.mark.parametrize(
