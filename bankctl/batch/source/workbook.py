@@ -11,6 +11,7 @@ So a sheet has the same checks, ids and results as its rows in CSV. A cell count
 
 Hidden rows and merged cells are refused, so that nothing the sender cannot see is paid or silently skipped. A total row
 is refused, too. Only `bankctl reconcile`, which pays nothing, leaves out the total row of a table, with a warning.
+A hidden column is read with a warning, because people hide helper columns on purpose.
 
 A cell that may show something other than its stored value is still converted, and noted as a `Doubt`. So is a sum in a
 row that may be a payment.
@@ -37,6 +38,7 @@ from zipfile import BadZipFile
 
 import attrs
 from openpyxl.styles.numbers import is_builtin
+from openpyxl.utils import get_column_letter
 
 from bankctl.batch.layout import IS_TOTAL, TOTAL_ADVICE, BatchInvalid, Fault, Layout, Naming, words
 from bankctl.batch.source.csv_file import TITLE_ROWS_MAX, Header, find_header
@@ -220,6 +222,7 @@ class _Converter:
         self._layout = layout
         self._warn = warn
         self._faults: list[Fault] = []
+        self._columns_with_values: set[int] = set()  # the used columns that some data row fills
 
         header = _header_of(sheet, layout, source)
         self._header_line = header.line
@@ -240,6 +243,7 @@ class _Converter:
         rows = ((row.number, self._convert_row(row)) for row in self._sheet.rows())
         content = _encode_csv(rows, self._width, self._bytes_max)
         self._check_merged_cells()
+        self._warn_of_hidden_columns()
         if self._faults:
             faults = [*self._faults, *(fault for row in self.rows_in_0_3_0.values() for fault in row.faults)]
             raise BatchInvalid(sorted(faults, key=lambda fault: fault.line))
@@ -262,6 +266,7 @@ class _Converter:
             self._warn(f"line {row.number} is the total row of the table {table!r}, and is left out")
             return {}
         total_row_fault = None if self._layout.is_external_statement else self._check_total(row)
+        self._columns_with_values.update(self._filled_columns(row))
         self._note_struck_cell(row, Cause.STRUCK)
         texts, faults = ({}, [total_row_fault]) if total_row_fault else self._convert_cells(row)
         self._note_number_formats(row)
@@ -432,6 +437,15 @@ class _Converter:
         else:
             self.shows_decimals |= any(map(str.isdigit, text))
         return text
+
+    def _warn_of_hidden_columns(self) -> None:
+        """Warn of each hidden column that is read. In a sheet that was copied, it may have last month's values."""
+        essential = (*self._layout.required, "amount", "tx_id")  # --ignore cannot drop these.
+        for column in filter(self._sheet.hides, sorted(self._columns_with_values)):
+            name = self._used_columns[column]
+            ignore = "" if name in essential else f"; if it does not count, add --ignore {name}"
+            advice = f"show it, and check its values{ignore}"
+            self._warn(f"{name}: column {get_column_letter(column)} is hidden, but is read ({advice})")
 
     def _check_merged_cells(self) -> None:
         """Report cells that are merged across rows. The value seems to apply to all rows, but only the first has it."""

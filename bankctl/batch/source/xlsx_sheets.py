@@ -19,7 +19,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from functools import cached_property
-from typing import Final
+from typing import Final, TypeVar
 
 import attrs
 from openpyxl.utils.cell import column_index_from_string, get_column_letter, range_boundaries
@@ -27,6 +27,8 @@ from openpyxl.utils.datetime import MAC_EPOCH, WINDOWS_EPOCH, from_excel, from_I
 
 from bankctl.batch.source.xlsx_parts import TRUE, Attributes, Parts, local_name
 from bankctl.batch.source.xlsx_styles import DEFAULT_STYLE, NumberFormat, Style, read_styles, strikes
+
+T = TypeVar("T")
 
 ROWS_MAX: Final = 1_048_576  # of a sheet in Excel
 COLUMNS_MAX: Final = 16_384
@@ -228,8 +230,13 @@ class Sheet:
         self.is_visible = is_visible
         self.is_open = is_open  # a spreadsheet shows this tab when it opens the workbook
         self.merged: list[str] = []  # the ranges of merged cells, once `rows` has ended
+        self._hidden_columns = [False]  # by column from 1 on, as far as the sheet lists them
         self._book = book
         self._part = part
+
+    def hides(self, column: int) -> bool:
+        """Return whether a column is hidden. That is known once `rows` has yielded a row."""
+        return column < len(self._hidden_columns) and self._hidden_columns[column]
 
     @cached_property
     def tables(self) -> list[ExcelTable]:
@@ -259,7 +266,7 @@ class Sheet:
         content = _Content()
         unstyled: list[int] = []  # the columns of the cells in `cells` that name no style
         column_styles = [0]  # by column from 1 on, as far as the sheet lists them
-        self.merged = []
+        self.merged, self._hidden_columns = [], [False]
         for parent, name, attributes, text in self._book.parts.elements(self._part):
             if parent == "c" and name == "v":
                 content.stored = text
@@ -283,7 +290,9 @@ class Sheet:
                     yield Row(number, cells, is_hidden)
                 cells, unstyled, column = {}, [], 0
             elif parent == "cols" and name == "col":
-                _add_columns(column_styles, attributes)
+                is_hidden = attributes.get("hidden") in TRUE or attributes.get("width") == "0"
+                _add_columns(column_styles, attributes, int(attributes.get("style") or 0))
+                _add_columns(self._hidden_columns, attributes, is_hidden)
             elif name == "mergeCell":
                 self.merged.append(attributes["ref"])
 
@@ -324,11 +333,14 @@ class Sheet:
         return cell
 
 
-def _add_columns(styles: list[int], attributes: Attributes) -> None:
-    """Extend the styles of the columns by those of an element `col`. A sheet lists its columns from left to right."""
+def _add_columns(values: list[T], attributes: Attributes, value: T) -> None:
+    """Append `value` for each column of an element `col`. A sheet lists its columns from left to right.
+
+    The columns that the sheet skips get the default, which is `values[0]`.
+    """
     first, last = (min(int(attributes.get(end, 0)), COLUMNS_MAX) for end in ("min", "max"))
-    styles += [0] * (first - len(styles))
-    styles += [int(attributes.get("style") or 0)] * (last + 1 - len(styles))
+    values += [values[0]] * (first - len(values))
+    values += [value] * (last + 1 - len(values))
 
 
 def _inherited_style(row: Attributes, column_styles: Sequence[int], column: int) -> int:

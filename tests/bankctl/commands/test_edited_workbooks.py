@@ -5,7 +5,7 @@ import pytest
 from bankd.errors import Exit
 from tests.bankctl.commands.payrolls import HEADER, RECONCILE, paid, warnings_of
 from tests.bankctl.commands.payrolls import bank as bank
-from tests.bankctl.workbooks import workbook
+from tests.bankctl.workbooks import SHEET, parts_of, workbook, zipped
 
 # Columns after the last heading
 
@@ -43,3 +43,43 @@ def test_heading_may_be_a_number(ask, bank):
 def test_comparison_takes_the_number_of_a_column_after_the_last_heading(ask, bank, file, flags):
     ran = ask(f"{RECONCILE} {flags}", stdin=file)
     assert (ran.exit, warnings_of(ran), "\t80.50" in ran.out) == (Exit.UNHEALTHY, [], True), ran
+
+
+# Hidden columns
+
+
+def with_columns(rows, columns):
+    parts = parts_of(rows)
+    return zipped({**parts, SHEET: parts[SHEET].replace("<sheetData>", f"<cols>{columns}</cols><sheetData>")})
+
+
+@pytest.mark.parametrize("how", ['hidden="1"', 'hidden="true"', 'width="0"'])
+def test_hidden_column_counts_with_a_warning(ask, bank, how):
+    rows = [[*HEADER, "value_date", "memo"], ["firm", "ann", 20.5, "2026-11-30"], ["firm", "ben", 19, "2026-11-30"]]
+    book = with_columns(rows, f'<col min="1" max="2" hidden="0" width="9"/><col min="4" max="16384" {how}/>')
+    assert warnings_of(ask("batch - --dry-run --ignore value_date", stdin=book)) == []
+    ran = ask("batch -", stdin=book)
+    assert (ran.exit, paid(bank), "value date 2026-11-30" in ran.out) == (Exit.OK, [20_50, 19_00], True)
+    assert [warning for warning in warnings_of(ran) if "hidden" in warning] == [
+        "value_date: column D is hidden, but is read "
+        "(show it, and check its values; if it does not count, add --ignore value_date)"
+    ]
+
+
+@pytest.mark.parametrize(
+    ("command", "rows", "column", "advice"),
+    [
+        ("batch - --from firm", [["to", "amount"], ["ann", 2.5]], "amount", ""),
+        ("batch - --from firm", [["to", "tx_id", "amount"], ["ann", "a", 2.5]], "tx_id", ""),
+        (RECONCILE, [["reference", "amount"], ["a", 2.5]], "amount", ""),
+        (
+            "account import -",
+            [["account", "initial_balance"], ["eve", 2.5]],
+            "initial_balance",
+            "; if it does not count, add --ignore initial_balance",
+        ),
+    ],
+)
+def test_ignore_is_advised_only_for_a_column_that_can_be_ignored(ask, bank, command, rows, column, advice):
+    ran = ask(command, stdin=with_columns(rows, '<col min="2" max="2" hidden="1"/>'))
+    assert warnings_of(ran) == [f"{column}: column B is hidden, but is read (show it, and check its values{advice})"]
