@@ -25,21 +25,31 @@ from bankd.base.text.units import counted
 from bankd.types import Currency
 
 RANGES_SHOWN: Final = 20  # of the lines that are paid
-ANSWERED_BY_TOTAL: Final = (Cause.FORMAT, Cause.NOT_CENTS, Cause.SUM)
+WARNINGS_SHOWN: Final = 20
+ANSWERED_BY_TOTAL: Final = (Cause.FORMAT, Cause.NOT_CENTS, Cause.SUM, Cause.STRUCK_UNREAD)
 # How to correct a row of a file of which nothing is paid.
 EDITS: Final[Mapping[Cause, str]] = {
     # People also strike out what is done. Without its line, such a row would be paid a second time.
     Cause.STRUCK: "delete the row if it is cancelled or was paid, or retype the cell; "
     "remove the formatting only if the row is still owed",
+    Cause.STRUCK_UNREAD: "delete the row if it is cancelled or was paid",
     Cause.STRUCK_HEADING: "retype the heading if its column still counts, or delete the column",
     Cause.FORMAT: "give it a format such as 0.00, and check what it shows",
     Cause.NOT_CENTS: "type it as a number in the format of the other amounts, and check what it shows",
     Cause.CURRENCY: "correct the row or its format",
     Cause.SUM: "delete this row",
 }
+# How to correct a row of a partly paid file, when the unpaid rows are sent alone.
+EDITS_OF_UNPAID: Final[Mapping[Cause, str]] = {
+    **dict.fromkeys((Cause.STRUCK, Cause.STRUCK_UNREAD), "leave this row out unless it is still owed"),
+}
 ACCOUNT_EDITS: Final[Mapping[Cause, str]] = {
     **EDITS,
     Cause.STRUCK: "delete the row if the account is not wanted, or retype the cell",
+}
+# The advice for a row that is sent with a warning. For these causes `account import` refuses no row.
+CHECKS: Final[Mapping[Cause, str]] = {
+    Cause.STRUCK_UNREAD: "its row counts anyway; check that it is not cancelled",
 }
 
 
@@ -58,22 +68,25 @@ def check_payments(plan: Plan, source: Source, run: str | None, ledger: Records,
     The caller must verify the totals. `run` is the name given with --run or --batch-id. Raises BankError, too.
     """
     currencies = {row.line: row.currency for row in plan.payments} if source.doubts else {}
-    doubts = remaining(source.doubts, currencies, source.units, "the accounts have")
+    doubts = list(remaining(source.doubts, currencies, source.units, "the accounts have"))
     unanswered = [doubt for doubt in doubts if not _is_answered(doubt, currencies, source)]
-    if not unanswered:
+    # A total that was taken from the sheet includes its struck rows, so they still get a warning.
+    to_check = [doubt for doubt in doubts if doubt.cause is Cause.STRUCK_UNREAD and source.expected_totals]
+    if not unanswered and not to_check:
         return
     ids = {row.line: step.row_id(row) for step in plan.steps() for row in step.payments}
     recorded = ledger.transfers(set(ids.values()))
     new_lines = {line for line, row_id in ids.items() if row_id not in recorded}
     paid_lines = sorted(line for line, row_id in ids.items() if row_id in recorded and recorded[row_id].ok)
+    _warn_of_new_rows(to_check, new_lines, warn)
 
     faults = []
     units = _advice_on_units(source, currencies)
     for doubt in _of_new_rows(unanswered, new_lines, warn):
         flag = _how_to_answer(doubt, currencies)
         if paid_lines:
-            if_struck = "leave this row out unless it is still owed" if doubt.cause is Cause.STRUCK else ""
-            faults.append(_fault(doubt, UNPAID_ALONE if run else "send the unpaid rows alone", if_struck, flag))
+            alone = UNPAID_ALONE if run else "send the unpaid rows alone"
+            faults.append(_fault(doubt, alone, EDITS_OF_UNPAID.get(doubt.cause, ""), flag))
         else:
             faults.append(_fault_with_edit(doubt, EDITS, units, flag))
     if faults:
@@ -91,9 +104,18 @@ def check_accounts(rows: Sequence[NewAccount], source: Source, ledger: Lookups, 
         return
     existing = {account.account for account in ledger.existing({row.account for row in rows}, None)}
     new_lines = {row.line for row in rows if row.account not in existing}
-    if refused := _of_new_rows(doubts, new_lines, warn):
+    _warn_of_new_rows([doubt for doubt in doubts if doubt.cause in CHECKS], new_lines, warn)
+    if refused := _of_new_rows([doubt for doubt in doubts if doubt.cause not in CHECKS], new_lines, warn):
         units = _advice_on_units(source, [row.line for row in rows])
         raise BatchInvalid([_fault_with_edit(doubt, ACCOUNT_EDITS, units) for doubt in refused])
+
+
+def _warn_of_new_rows(doubts: Sequence[Doubt], new_lines: Collection[int], warn: Warn) -> None:
+    of_new_rows = [doubt for doubt in doubts if doubt.line in new_lines]
+    for doubt in of_new_rows[:WARNINGS_SHOWN]:
+        warn(f"{doubt.sentence} ({CHECKS[doubt.cause]})")
+    if others := of_new_rows[WARNINGS_SHOWN:]:
+        warn(f"there are such warnings for {counted(len(others), 'more line')}, from line {others[0].line} on")
 
 
 def _of_new_rows(doubts: Sequence[Doubt], new_lines: Collection[int], warn: Warn) -> list[Doubt]:
@@ -102,7 +124,7 @@ def _of_new_rows(doubts: Sequence[Doubt], new_lines: Collection[int], warn: Warn
     for doubt in doubts:
         if doubt.line in new_lines or (new_lines and doubt.cause is Cause.STRUCK_HEADING):
             first_by_line.setdefault(doubt.line, doubt)
-    if not first_by_line:
+    if doubts and not first_by_line:
         others = len({doubt.line for doubt in doubts}) - 1
         also = f" (and {counted(others, 'more line')})" if others else ""
         harmless = "this concerns only rows that are on record, and they move nothing now"

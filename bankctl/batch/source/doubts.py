@@ -17,6 +17,7 @@ from bankd.types import Currency
 class Cause(Enum):
     STRUCK = auto()  # The cell, or a piece of it, is struck through.
     STRUCK_HEADING = auto()  # The heading of a column is struck through, which concerns all rows.
+    STRUCK_UNREAD = auto()  # Only a cell that is not read is struck through. It may be a name, or a remark.
     FORMAT = auto()  # The number format of an amount may not be plain.
     NOT_CENTS = auto()  # Other amounts show their cents after a literal point, and this one does not.
     CURRENCY = auto()  # The number format of an amount shows a currency, which may not be that of the account.

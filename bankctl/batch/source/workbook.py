@@ -223,6 +223,7 @@ class _Converter:
         self._warn = warn
         self._faults: list[Fault] = []
         self._columns_with_values: set[int] = set()  # the used columns that some data row fills
+        self._struck_headings: set[int] = set()  # the columns whose heading is struck through
 
         header = _header_of(sheet, layout, source)
         self._header_line = header.line
@@ -259,6 +260,7 @@ class _Converter:
            release may have sent the row, and otherwise to `_faults`.
         """
         if row.number == self._header_line:
+            self._struck_headings = {column for column, cell in row.cells.items() if cell.is_struck}
             self._note_struck_cell(row, Cause.STRUCK_HEADING)
         if row.number <= self._header_line:
             return _headings(row, self._naming)
@@ -267,7 +269,7 @@ class _Converter:
             return {}
         total_row_fault = None if self._layout.is_external_statement else self._check_total(row)
         self._columns_with_values.update(self._filled_columns(row))
-        self._note_struck_cell(row, Cause.STRUCK)
+        self._note_struck_row(row)
         texts, faults = ({}, [total_row_fault]) if total_row_fault else self._convert_cells(row)
         self._note_number_formats(row)
         if faults and self._layout.is_external_statement and not row.is_hidden:  # The row may be a notice or a balance.
@@ -307,6 +309,18 @@ class _Converter:
     def _note_struck_cell(self, row: Row, cause: Cause) -> None:
         if struck := [column for column in self._filled_columns(row) if row.cells[column].is_struck]:
             self.doubts.append(Doubt(row.number, cause, f"{self._label(row, struck[0])} is struck through"))
+
+    def _note_struck_row(self, row: Row) -> None:
+        """Note a struck cell of a data row. People also cancel a row by striking only a name, which is not read.
+
+        Below a struck heading, a line through an unread cell cancels its column, and says nothing about its row.
+        """
+        struck = [column for column, cell in row.cells.items() if cell.is_struck and not is_blank(cell.value)]
+        if any(column in self._used_columns for column in struck):
+            self._note_struck_cell(row, Cause.STRUCK)
+        elif unread := [column for column in struck if column not in self._struck_headings]:
+            sentence = f"cell {row.name_of(unread[0])} is struck through, in a column that is not read"
+            self.doubts.append(Doubt(row.number, Cause.STRUCK_UNREAD, sentence))
 
     def _note_number_formats(self, row: Row) -> None:
         for column in self._filled_columns(row):

@@ -3,9 +3,9 @@
 import pytest
 
 from bankd.errors import Exit
-from tests.bankctl.commands.payrolls import HEADER, RECONCILE, paid, warnings_of
+from tests.bankctl.commands.payrolls import CONFIRM, HEADER, RECONCILE, paid, pay_as_before, warnings_of
 from tests.bankctl.commands.payrolls import bank as bank
-from tests.bankctl.workbooks import SHEET, parts_of, workbook, zipped
+from tests.bankctl.workbooks import SHEET, formatted, parts_of, workbook, zipped
 
 # Columns after the last heading
 
@@ -83,3 +83,40 @@ def test_hidden_column_counts_with_a_warning(ask, bank, how):
 def test_ignore_is_advised_only_for_a_column_that_can_be_ignored(ask, bank, command, rows, column, advice):
     ran = ask(command, stdin=with_columns(rows, '<col min="2" max="2" hidden="1"/>'))
     assert warnings_of(ran) == [f"{column}: column B is hidden, but is read (show it, and check its values{advice})"]
+
+
+# Struck cells in columns that are not read
+
+NAME = ("Ben Baum", "General", "struck")
+STRUCK_NAME = formatted([[*HEADER, "name"], ["firm", "ann", (20, "0.00"), "Ann Abel"], ["firm", "ben", 1900, NAME]])
+IS_STRUCK = "is struck through, in a column that is not read"
+
+
+def test_row_with_a_struck_name_needs_a_matching_total(ask, bank):
+    for flags in ("", "--dry-run", "--expect-total 20.00"):
+        ran = ask(f"batch - --ignore name {flags}", stdin=STRUCK_NAME)
+        assert (ran.exit, paid(bank)) == (Exit.USAGE, [0, 0])
+        assert f"-:3: cell D3 {IS_STRUCK} (delete the row if it is cancelled or was paid; {CONFIRM})" in ran.err
+    ran = ask("batch - --ignore name --expect-total 1920.00", stdin=STRUCK_NAME)
+    assert (ran.exit, paid(bank)) == (Exit.OK, [20_00, 1900_00])
+    assert warnings_of(ran) == [f"cell D3 {IS_STRUCK} (its row counts anyway; check that it is not cancelled)"]
+
+
+def test_paid_row_may_have_a_struck_name(ask, bank, monkeypatch):
+    pay_as_before(ask, monkeypatch, 1)
+    ran = ask("batch - --ignore name", stdin=STRUCK_NAME)
+    assert f"(send the unpaid rows alone; leave this row out unless it is still owed; {CONFIRM})" in ran.err
+    pay_as_before(ask, monkeypatch, 2)
+    ran = ask("batch - --ignore name", stdin=STRUCK_NAME)
+    assert (ran.exit, "2 already paid" in ran.err, paid(bank)) == (Exit.OK, True, [20_00, 1900_00])
+
+
+def test_import_and_comparison_warn_of_a_struck_name(ask, bank):
+    rows = [["account", "name"], ["eve", NAME], ["fay", NAME], ["ann", NAME]]
+    ran = ask("account import - --ignore name", stdin=formatted(rows))
+    assert "2 opened, 1 exists already" in ran.err
+    assert warnings_of(ran) == [
+        f"cell {cell} {IS_STRUCK} (its row counts anyway; check that it is not cancelled)" for cell in ("B2", "B3")
+    ]
+    ran = ask(RECONCILE, stdin=formatted([["reference", "amount", "name"], ["a", 80.5, NAME]]))
+    assert warnings_of(ran) == [f"cell C2 {IS_STRUCK} (its row is compared anyway; delete a row that is cancelled)"]

@@ -55,6 +55,7 @@ SAMPLE_ROWS: Final = 1000  # how many rows are searched for a direction column, 
 # What happens to a cell of a workbook that may show something other than its stored value, and what to do.
 DOUBT_ADVICE: Final[Mapping[Cause, str]] = {
     Cause.STRUCK: "it is compared anyway; delete a row that is cancelled",
+    Cause.STRUCK_UNREAD: "its row is compared anyway; delete a row that is cancelled",
     Cause.STRUCK_HEADING: "its column is read anyway; check that it still counts",
     Cause.FORMAT: "the stored number is compared; save the sheet as CSV, which keeps a shown sign",
     Cause.NOT_CENTS: "give it the format of the other amounts, and check what it shows",
