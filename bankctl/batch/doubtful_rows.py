@@ -38,10 +38,13 @@ EDITS: Final[Mapping[Cause, str]] = {
     Cause.NOT_CENTS: "type it as a number in the format of the other amounts, and check what it shows",
     Cause.CURRENCY: "correct the row or its format",
     Cause.SUM: "delete this row",
+    Cause.SWAPPED_DATE: "import the CSV again with the right locale, or send the CSV itself; "
+    "only if this date is right, make each text a date, or write it as 2026-11-30",
 }
 # How to correct a row of a partly paid file, when the unpaid rows are sent alone.
 EDITS_OF_UNPAID: Final[Mapping[Cause, str]] = {
     **dict.fromkeys((Cause.STRUCK, Cause.STRUCK_UNREAD), "leave this row out unless it is still owed"),
+    Cause.SWAPPED_DATE: "check their dates, and write each as 2026-11-30",
 }
 ACCOUNT_EDITS: Final[Mapping[Cause, str]] = {
     **EDITS,

@@ -45,8 +45,9 @@ from bankctl.batch.source.csv_file import TITLE_ROWS_MAX, Header, find_header
 from bankctl.batch.source.doubts import Cause, Doubt
 from bankctl.batch.source.number_formats import display_of, shows_percentage
 from bankctl.batch.source.numbers import FLOAT_DIGITS_MAX, UNITS_ADVICE, exact_text, is_whole
-from bankctl.batch.source.table import FILE_BYTES_MAX, Source, Unreadable, too_large
+from bankctl.batch.source.table import DATE_COLUMNS, FILE_BYTES_MAX, Source, Unreadable, too_large
 from bankctl.batch.source.versions import FileVersions, RowIn030
+from bankctl.batch.source.xlsx_dates import DateColumn
 from bankctl.batch.source.xlsx_parts import SAVE_AS_XLSX
 from bankctl.batch.source.xlsx_sheets import Area, Book, Cell, Row, Sheet, is_blank, unescape
 from bankctl.batch.source.xlsx_totals import Totals
@@ -234,6 +235,7 @@ class _Converter:
         # have ignored it. An amount does not, because 0.3.0 refused an amount with an escape.
         self._may_be_escaped = {column for column, key in known.items() if key not in layout.amounts}
         self._totals = Totals(sheet, self._used_columns)
+        self._dates = [DateColumn(name, column) for column, name in self._used_columns.items() if name in DATE_COLUMNS]
 
     def convert(self) -> bytes:
         """Convert the sheet to CSV. Raises BatchInvalid if it has faults.
@@ -272,6 +274,8 @@ class _Converter:
         self._note_struck_row(row)
         texts, faults = ({}, [total_row_fault]) if total_row_fault else self._convert_cells(row)
         self._note_number_formats(row)
+        for dates in self._dates:
+            dates.add(row)
         if faults and self._layout.is_external_statement and not row.is_hidden:  # The row may be a notice or a balance.
             self.cell_faults[row.number] = faults[0].sentence
             return {column: _one_line(cell.value) for column, cell in row.cells.items() if not is_blank(cell.value)}
@@ -339,10 +343,10 @@ class _Converter:
 
         If an export shows 1250 as 12.50, a person who adds a row of 200 may mean 200.00. --units minor would pay 2.00.
         """
-        if not any(doubt.display.literal_decimals for doubt in self.doubts):
-            return self.doubts
-        why = "lacks the other amounts' format for cents, but --units minor reads it as cents, too"
-        added = [Doubt(line, Cause.NOT_CENTS, f"{label} {why}") for line, label in self._without_cents]
+        added = [doubt for dates in self._dates for doubt in dates.doubts()]
+        if any(doubt.display.literal_decimals for doubt in self.doubts):
+            why = "lacks the other amounts' format for cents, but --units minor reads it as cents, too"
+            added += [Doubt(line, Cause.NOT_CENTS, f"{label} {why}") for line, label in self._without_cents]
         return sorted([*self.doubts, *added], key=lambda doubt: doubt.line)
 
     def _keep_row_of_0_3_0(self, row: Row, faults: Sequence[Fault], *, is_total: bool) -> bool:

@@ -1,5 +1,7 @@
 """Workbooks that people have edited, or that a spreadsheet has made from CSV."""
 
+from datetime import date
+
 import pytest
 
 from bankd.errors import Exit
@@ -120,3 +122,68 @@ def test_import_and_comparison_warn_of_a_struck_name(ask, bank):
     ]
     ran = ask(RECONCILE, stdin=formatted([["reference", "amount", "name"], ["a", 80.5, NAME]]))
     assert warnings_of(ran) == [f"cell C2 {IS_STRUCK} (its row is compared anyway; delete a row that is cancelled)"]
+
+
+# Dates of which a spreadsheet has converted only some
+
+
+def cell_of(day):
+    return ((day - date(1899, 12, 30)).days, "mm/dd/yy") if isinstance(day, date) else day
+
+
+def dated(*days):
+    return formatted([[*HEADER, "value_date"], *(["firm", "ann", (20, "0.00"), cell_of(day)] for day in days)])
+
+
+def days_of(bank):
+    return sorted(str(transfer.value_date) for transfer in bank.iter_transfers("ann") if transfer.source == "firm")
+
+
+MARCH_12 = date(2026, 3, 12)
+
+
+@pytest.mark.parametrize("text", ["25/12/2026", "12/25/2026", "25-12-26", "25.12.2026", "25/12/2026 00:00"])
+def test_dates_that_may_be_swapped_are_refused(ask, bank, text):
+    order = "month-first" if text.startswith("12") else "day-first"
+    ran = ask(f"batch - --date-order {order} --expect-total 60.00", stdin=dated(MARCH_12, date(2026, 4, 4), text))
+    assert (ran.exit, paid(bank)) == (Exit.USAGE, [0, 0])
+    assert [line for line in ran.err.splitlines() if line.startswith("-:")] == [
+        f"-:2: value_date: cell D2 is the date 12 March 2026, but D4 is the text {text}, so a spreadsheet may have "
+        "swapped day and month (import the CSV again with the right locale, or send the CSV itself; "
+        "only if this date is right, make each text a date, or write it as 2026-11-30)"
+    ]
+
+
+@pytest.mark.parametrize(
+    ("days", "booked"),
+    [
+        ((MARCH_12, "2026-12-25"), ["2026-03-12", "2026-12-25"]),
+        ((MARCH_12, date(2026, 12, 25)), ["2026-03-12", "2026-12-25"]),
+        ((MARCH_12, "25 Dec 2026"), ["2026-03-12", "2026-12-25"]),
+        ((MARCH_12, "03.12.2026"), ["2026-03-12", "2026-12-03"]),
+        ((MARCH_12, date(2026, 3, 13), "25/12/2026"), ["2026-03-12", "2026-03-13", "2026-12-25"]),
+        ((date(2026, 12, 12), "25/12/2026"), ["2026-12-12", "2026-12-25"]),
+    ],
+)
+def test_other_mixes_of_dates_and_texts_are_paid(ask, bank, days, booked):
+    assert (ask("batch -", stdin=dated(*days)).exit, days_of(bank)) == (Exit.OK, booked)
+
+
+def test_paid_row_is_not_refused_for_its_date(ask, bank):
+    ask("batch -", stdin=dated(MARCH_12, "2026-12-25"))
+    ran = ask("batch -", stdin=dated(MARCH_12, "25/12/2026"))
+    assert (ran.exit, "may have swapped day and month" in ran.err, paid(bank)) == (Exit.OK, True, [40_00, 0])
+
+
+def test_unpaid_rows_need_the_right_dates_when_they_are_sent_alone(ask, bank, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr("bankctl.batch.plan.Plan.chunks", lambda plan: iter([[*plan.steps()][:1]]))
+        ask("batch -", stdin=dated("2026-12-25", MARCH_12))
+    ran = ask("batch -", stdin=dated("25/12/2026", MARCH_12))
+    assert "(send the unpaid rows alone; check their dates, and write each as 2026-11-30)" in ran.err
+
+
+def test_end_of_credit_that_may_be_swapped_is_refused(ask, bank):
+    book = formatted([["account", "spend_until"], ["eve", cell_of(date(2030, 3, 12))], ["fay", "25.12.2030"]])
+    ran = ask("account import -", stdin=book)
+    assert (ran.exit, "-:2: spend_until: cell B2 is the date 12 March 2030, but" in ran.err) == (Exit.USAGE, True)
