@@ -12,8 +12,8 @@ are optional: the opening balance, the currency and the settings. For example:
 The id of the request that opens an account follows from the values of its row. So the same row opens the account once,
 even if it appears in several files, and a later run learns when that was. Default values do not affect the id.
 
-An opening balance cannot be changed later. So an empty cell is a fault where other rows have a balance, and so is a row
-that holds the total of the others.
+An opening balance cannot be changed later. So an empty cell is a fault where other rows have a balance. A row that
+holds the total of others is found later (total_rows.py), because it is refused only if its account does not exist.
 
 Cells are normally tidied: their spaces and their Unicode are normalized. But if bankctl itself wrote the file, as an
 export or a list of accounts, its names are those of real accounts, and must be taken exactly as they are (`is_exact`).
@@ -38,7 +38,7 @@ from bankctl.batch.amounts import Amounts, name_of
 from bankctl.batch.cell_reading import Reading
 from bankctl.batch.cells import is_pointed_date, read_date
 from bankctl.batch.headings import find_heading_mismatch
-from bankctl.batch.layout import TOTAL, TOTAL_ADVICE, BatchInvalid, Fault, Layout, words
+from bankctl.batch.layout import BatchInvalid, Fault, Layout, words
 from bankctl.batch.older_versions import name_in_0_2_0, reading_in_0_2_0
 from bankctl.batch.payment_file import to_labels, to_text
 from bankctl.batch.source.numbers import integer_text
@@ -124,6 +124,7 @@ class NewAccount:
     in_0_2_0: str = ""  # the account's name as early builds of 0.2.0 read it, or "" if there is none to look for
     settings: Settings = DEFAULTS
     id_prefix: str = ""
+    is_exported: bool = False  # The row has `created_at`, so it is a real account, even if it is called "Total".
 
     @property
     def labels(self) -> str:
@@ -185,20 +186,15 @@ def _read_table(currencies: Currencies, table: Table) -> list[NewAccount]:
     reader = _RowReader(reading, reading_in_0_2_0(reading, table.text), amounts, currencies)
     rows: list[NewAccount] = []
     faults: list[Fault] = []
-    # A spreadsheet may end with a row "Total". But a row with `created_at` is a real account, whatever its name.
-    last_row_has_created_at = False
     for line, record in records():
         try:
             if isinstance(record, ValueError):  # `records` yields an error in place of a row that it cannot read.
                 raise record
-            last_row_has_created_at = "created_at" in record
             rows.append(reader.read(line, record))
         except ValueError as error:
             faults.append(Fault(line, str(error)))
     faults += _duplicate_account_faults(rows)
     faults += _missing_balances(rows)
-    if not last_row_has_created_at:
-        faults += _total_row_faults(rows)
     if not faults:
         faults += _heading_faults(rows, table, layout, currencies)
     if faults:
@@ -250,7 +246,7 @@ class _RowReader:
         # The early builds of 0.2.0 could not import a currency or settings, so a row that has any needs no old name.
         in_0_2_0 = "" if settings.id_values else name_in_0_2_0(cell, account, self._old_reading)
         has_balance = "initial_balance" in record or bool(settings.code)  # `code` is "" for the default currency.
-        return NewAccount(line, account, balance, has_balance, in_0_2_0, settings)
+        return NewAccount(line, account, balance, has_balance, in_0_2_0, settings, is_exported="created_at" in record)
 
     def _settings(self, record: Record) -> Settings:
         currency = self._currency(record)
@@ -379,13 +375,6 @@ def _has_amount(row: NewAccount, column: str) -> bool:
     if column in _NO_BOUND:
         return getattr(row.settings, column) not in (0, _NO_BOUND[column])
     return row.initial_balance != 0
-
-
-def _total_row_faults(rows: Sequence[NewAccount]) -> Iterator[Fault]:
-    total = sum(row.initial_balance for row in rows)
-    # A row that equals the sum of all other rows is half of the total.
-    if rows and 0 < rows[-1].initial_balance * 2 == total and TOTAL.match(rows[-1].account):
-        yield Fault(rows[-1].line, f"account: {rows[-1].account!r} {TOTAL_ADVICE}")
 
 
 def _duplicate_account_faults(rows: Sequence[NewAccount]) -> Iterator[Fault]:

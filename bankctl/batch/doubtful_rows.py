@@ -1,7 +1,8 @@
-"""Refuse the rows of a workbook that may show something other than would be sent. The only I/O is to ask the ledger.
+"""Refuse the rows of a file that may mean something other than would be sent. The only I/O is to ask the ledger.
 
-`source.doubts` lists the causes. A row that the ledger has on record is never refused, because sending it again moves
-nothing, and because its file must be able to continue. Such a row only gets a warning.
+`source.doubts` lists the causes in a workbook, and `total_rows` finds the totals in any file. A row that the ledger has
+on record is never refused, because sending it again moves nothing, and because its file must be able to continue. Such
+a row only gets a warning.
 
 An edit or another --units gives a file new computed ids. So if a part of the file is paid, the errors advise neither.
 An account is opened only once, whatever the id of its request, so a list of accounts can always be edited.
@@ -9,6 +10,7 @@ An account is opened only once, whatever the id of its request, so a list of acc
 
 from collections.abc import Collection, Mapping, Sequence
 from itertools import groupby
+from operator import attrgetter
 from typing import Final
 
 from bankctl.batch.account_file import NewAccount
@@ -20,6 +22,7 @@ from bankctl.batch.older_versions import Warn
 from bankctl.batch.plan import Plan
 from bankctl.batch.source.doubts import Cause, Doubt, remaining
 from bankctl.batch.source.table import Source
+from bankctl.batch.total_rows import totals_among_accounts, totals_among_payments
 from bankctl.ledger.lookups import Lookups
 from bankd.base.text.units import counted
 from bankd.types import Currency
@@ -49,10 +52,12 @@ EDITS_OF_UNPAID: Final[Mapping[Cause, str]] = {
 ACCOUNT_EDITS: Final[Mapping[Cause, str]] = {
     **EDITS,
     Cause.STRUCK: "delete the row if the account is not wanted, or retype the cell",
+    Cause.SUM: "delete this row; if it is an account, import it first, in a file of its own",
 }
 # The advice for a row that is sent with a warning. For these causes `account import` refuses no row.
 CHECKS: Final[Mapping[Cause, str]] = {
     Cause.STRUCK_UNREAD: "its row counts anyway; check that it is not cancelled",
+    Cause.TOTAL_NAME: "its row counts anyway; check that it is an account",
 }
 
 
@@ -70,11 +75,18 @@ def check_payments(plan: Plan, source: Source, run: str | None, ledger: Records,
 
     The caller must verify the totals. `run` is the name given with --run or --batch-id. Raises BankError, too.
     """
-    currencies = {row.line: row.currency for row in plan.payments} if source.doubts else {}
-    doubts = list(remaining(source.doubts, currencies, source.units, "the accounts have"))
-    unanswered = [doubt for doubt in doubts if not _is_answered(doubt, currencies, source)]
-    # A total that was taken from the sheet includes its struck rows, so they still get a warning.
-    to_check = [doubt for doubt in doubts if doubt.cause is Cause.STRUCK_UNREAD and source.expected_totals]
+    # The lookups below tell rows apart by their lines, and in JSON all rows may share one.
+    totals = totals_among_payments(plan.payments) if source.is_csv else []
+    noted = sorted([*source.doubts, *totals], key=attrgetter("line"))
+    currencies = {row.line: row.currency for row in plan.payments} if noted else {}
+    doubts = list(remaining(noted, currencies, source.units, "the accounts have"))
+    unanswered = [
+        doubt for doubt in doubts if doubt.cause is not Cause.TOTAL_NAME and not _is_answered(doubt, currencies, source)
+    ]
+    # A name alone refuses no row, and a matching total confirms it. But a total that was taken from the sheet includes
+    # the struck rows, so they still get a warning.
+    warned = Cause.STRUCK_UNREAD if source.expected_totals else Cause.TOTAL_NAME
+    to_check = [doubt for doubt in doubts if doubt.cause is warned]
     if not unanswered and not to_check:
         return
     ids = {row.line: step.row_id(row) for step in plan.steps() for row in step.payments}
@@ -98,15 +110,20 @@ def check_payments(plan: Plan, source: Source, run: str | None, ledger: Records,
 
 def check_accounts(rows: Sequence[NewAccount], source: Source, ledger: Lookups, warn: Warn) -> None:
     """Raise BatchInvalid if a row has a doubt, and its account does not exist. Raises BankError, too."""
-    if not source.doubts:
+
+    def existing(names: Collection[str]) -> set[str]:
+        return {account.account for account in ledger.existing(names, None)}
+
+    noted = sorted([*source.doubts, *totals_among_accounts(rows, existing)], key=attrgetter("line"))
+    if not noted:
         return
     default = ledger.currencies()[0]  # A row that names no currency does not know the code of the default one.
     currencies = {row.line: row.settings.currency if row.settings.code else default for row in rows}
-    doubts = list(remaining(source.doubts, currencies, source.units))
+    doubts = list(remaining(noted, currencies, source.units))
     if not doubts:
         return
-    existing = {account.account for account in ledger.existing({row.account for row in rows}, None)}
-    new_lines = {row.line for row in rows if row.account not in existing}
+    opened = existing({row.account for row in rows})
+    new_lines = {row.line for row in rows if row.account not in opened}
     _warn_of_new_rows([doubt for doubt in doubts if doubt.cause in CHECKS], new_lines, warn)
     if refused := _of_new_rows([doubt for doubt in doubts if doubt.cause not in CHECKS], new_lines, warn):
         units = _advice_on_units(source, [row.line for row in rows])

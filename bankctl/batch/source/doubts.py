@@ -21,7 +21,8 @@ class Cause(Enum):
     FORMAT = auto()  # The number format of an amount may not be plain.
     NOT_CENTS = auto()  # Other amounts show their cents after a literal point, and this one does not.
     CURRENCY = auto()  # The number format of an amount shows a currency, which may not be that of the account.
-    SUM = auto()  # The cell adds up its own column.
+    SUM = auto()  # The cell adds up its own column, by a formula or by its value.
+    TOTAL_NAME = auto()  # The account is called like a total, but the amount is no sum of other rows (`total_rows`).
     SWAPPED_DATE = auto()  # A spreadsheet may have swapped the day and the month of a date cell.
     LOCAL_FORMAT = auto()  # The cell has an East Asian or Thai format, and is read as a plain number, as 0.4.0 did.
 

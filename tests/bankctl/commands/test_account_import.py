@@ -79,12 +79,6 @@ def test_accounts_open_with_nothing_if_their_balances_are_ignored(content, form)
         ("account\n1.23457E+15\n", "csv", 2, "1.23457E+15 is a number that a spreadsheet has shortened"),
         ("account\n@opening\n", "csv", 2, "account: account '@opening' belongs to the system"),
         ("account,initial_balance\nbob,5\neve,\n", "csv", 3, "initial_balance: an amount is missing: write 0.00"),
-        (
-            "account,initial_balance\nbob,5\neve,6\nTotal,11\n",
-            "csv",
-            4,
-            "account: 'Total' is the total of the other rows",
-        ),
         ("account,initial_balance\n,5\n", "csv", 2, "account: an account is missing"),
         ("account\nbob\neve\nbob\n", "csv", 4, "account: 'bob' is already in line 2"),
         (
