@@ -29,35 +29,28 @@ from bankd.types import Currency
 
 RANGES_SHOWN: Final = 20  # of the lines that are paid
 WARNINGS_SHOWN: Final = 20
-ANSWERED_BY_TOTAL: Final = (Cause.FORMAT, Cause.NOT_CENTS, Cause.SUM, Cause.STRUCK_UNREAD)
+ANSWERED_BY_TOTAL: Final = (Cause.FORMAT, Cause.NOT_CENTS, Cause.SUM)
 # How to correct a row of a file of which nothing is paid.
 EDITS: Final[Mapping[Cause, str]] = {
     # People also strike out what is done. Without its line, such a row would be paid a second time.
     Cause.STRUCK: "delete the row if it is cancelled or was paid, or retype the cell; "
     "remove the formatting only if the row is still owed",
-    Cause.STRUCK_UNREAD: "delete the row if it is cancelled or was paid",
     Cause.STRUCK_HEADING: "retype the heading if its column still counts, or delete the column",
     Cause.FORMAT: "give it a format such as 0.00, and check what it shows",
     Cause.NOT_CENTS: "type it as a number in the format of the other amounts, and check what it shows",
     Cause.CURRENCY: "correct the row or its format",
     Cause.SUM: "delete this row",
-    Cause.SWAPPED_DATE: "import the CSV again with the right locale, or send the CSV itself; "
-    "only if this date is right, make each text a date, or write it as 2026-11-30",
-}
-# How to correct a row of a partly paid file, when the unpaid rows are sent alone.
-EDITS_OF_UNPAID: Final[Mapping[Cause, str]] = {
-    **dict.fromkeys((Cause.STRUCK, Cause.STRUCK_UNREAD), "leave this row out unless it is still owed"),
-    Cause.SWAPPED_DATE: "check their dates, and write each as 2026-11-30",
 }
 ACCOUNT_EDITS: Final[Mapping[Cause, str]] = {
     **EDITS,
     Cause.STRUCK: "delete the row if the account is not wanted, or retype the cell",
     Cause.SUM: "delete this row; if it is an account, import it first, in a file of its own",
 }
-# The advice for a row that is sent with a warning. For these causes `account import` refuses no row.
+# The advice for a row that is sent with a warning. These causes refuse no row, because right files have them, too.
 CHECKS: Final[Mapping[Cause, str]] = {
     Cause.STRUCK_UNREAD: "its row counts anyway; check that it is not cancelled",
     Cause.TOTAL_NAME: "its row counts anyway; check that it is an account",
+    Cause.SWAPPED_DATE: "it counts as that date; if that is wrong, use the CSV file that the sheet was made from",
 }
 
 
@@ -80,13 +73,10 @@ def check_payments(plan: Plan, source: Source, run: str | None, ledger: Records,
     noted = sorted([*source.doubts, *totals], key=attrgetter("line"))
     currencies = {row.line: row.currency for row in plan.payments} if noted else {}
     doubts = list(remaining(noted, currencies, source.units, "the accounts have"))
-    unanswered = [
-        doubt for doubt in doubts if doubt.cause is not Cause.TOTAL_NAME and not _is_answered(doubt, currencies, source)
-    ]
-    # A name alone refuses no row, and a matching total confirms it. But a total that was taken from the sheet includes
-    # the struck rows, so they still get a warning.
-    warned = Cause.STRUCK_UNREAD if source.expected_totals else Cause.TOTAL_NAME
-    to_check = [doubt for doubt in doubts if doubt.cause is warned]
+    unanswered = [one for one in doubts if one.cause not in CHECKS and not _is_answered(one, currencies, source)]
+    # A matching total confirms a name. It says nothing about dates, and a sheet's own total includes the struck rows.
+    confirmed = Cause.TOTAL_NAME if source.expected_totals else None
+    to_check = [doubt for doubt in doubts if doubt.cause in CHECKS and doubt.cause is not confirmed]
     if not unanswered and not to_check:
         return
     ids = {row.line: step.row_id(row) for step in plan.steps() for row in step.payments}
@@ -100,8 +90,8 @@ def check_payments(plan: Plan, source: Source, run: str | None, ledger: Records,
     for doubt in _of_new_rows(unanswered, new_lines, warn):
         flag = _how_to_answer(doubt, currencies)
         if paid_lines:
-            alone = UNPAID_ALONE if run else "send the unpaid rows alone"
-            faults.append(_fault(doubt, alone, EDITS_OF_UNPAID.get(doubt.cause, ""), flag))
+            if_struck = "leave this row out unless it is still owed" if doubt.cause is Cause.STRUCK else ""
+            faults.append(_fault(doubt, UNPAID_ALONE if run else "send the unpaid rows alone", if_struck, flag))
         else:
             faults.append(_fault_with_edit(doubt, EDITS, units, flag))
     if faults:

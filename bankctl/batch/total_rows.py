@@ -5,10 +5,11 @@ may have such a name, too. So the result is a `Doubt`, and `doubtful_rows` decid
 
 | the name | is a total if its amount is the sum | with another amount |
 |---|---|---|
-| a word such as `Subtotal` | of some rows right above or below it, or of all rows | gets a warning |
+| a word such as `Subtotal` | of two or more rows right above or below it, or of all rows | gets a warning |
 | a label such as `North Total` | of all rows up to the previous or the next total | is an ordinary row |
 
-These sums leave out the other totals. A label needs more evidence, because `Total Fitness` has the same form.
+These sums leave out the other totals. A label needs more evidence, because `Total Fitness` has the same form. So a
+label that is the only total in its file gets a warning, too.
 """
 
 import re
@@ -21,6 +22,8 @@ from bankctl.batch.account_file import NewAccount
 from bankctl.batch.layout import IS_TOTAL, TOTAL
 from bankctl.batch.payment import Payment
 from bankctl.batch.source.doubts import Cause, Doubt
+
+ROWS_MIN: Final = 2  # that a total adds up. Two real accounts often have the same amount.
 
 _WORD: Final = re.compile(
     rf"(?:{TOTAL.pattern}|(?:sub|grand|sous)[-_ ]?totals?|total (?:général|general|geral|result)|totale complessivo"
@@ -41,12 +44,9 @@ class _Row(NamedTuple):
 def totals_among_accounts(
     accounts: Sequence[NewAccount], existing: Callable[[Collection[str]], Collection[str]]
 ) -> list[Doubt]:
-    """Return the doubts of the rows that would open an account with money. `existing` says which of some names exist.
-
-    An opening is final, so the sum of a single row counts, too.
-    """
+    """Return the doubts of the rows that would open an account with money. `existing` says which names exist."""
     rows = [_Row(row.line, row.account, row.initial_balance) for row in accounts if row.initial_balance]
-    totals, others = _find_totals(rows, rows_min=1)
+    totals, others = _find_totals(rows)
     # For the sum of all other rows at the end of the file, it is enough that the name begins like a total.
     if rows and TOTAL.match(rows[-1].name) and rows[-1].amount * 2 == sum(row.amount for row in rows):
         totals.add(rows[-1])
@@ -56,7 +56,7 @@ def totals_among_accounts(
 
 
 def totals_among_payments(payments: Sequence[Payment]) -> list[Doubt]:
-    """Return the doubts of the payments. Only rows with the same payer add up, and only two or more of them.
+    """Return the doubts of the payments. Only rows with the same payer add up.
 
     A label raises no doubt. It is either a real payee, or an account that does not exist, and so cannot be paid.
     """
@@ -66,7 +66,7 @@ def totals_among_payments(payments: Sequence[Payment]) -> list[Doubt]:
     for row in payments:
         if row.source in payers:
             by_payer[row.source].append(_Row(row.line, row.target, row.amount))
-    return [doubt for rows in by_payer.values() for doubt in _doubts("to", *_find_totals(rows, rows_min=2), suspects)]
+    return [doubt for rows in by_payer.values() for doubt in _doubts("to", *_find_totals(rows), suspects)]
 
 
 def _doubts(column: str, totals: set[_Row], others: set[_Row], suspects: Collection[str]) -> Iterator[Doubt]:
@@ -80,15 +80,12 @@ def _doubts(column: str, totals: set[_Row], others: set[_Row], suspects: Collect
             yield Doubt(row.line, Cause.TOTAL_NAME, sentence)
 
 
-def _find_totals(rows: Sequence[_Row], rows_min: int) -> tuple[set[_Row], set[_Row]]:
-    """Return the totals, and the other rows that are named by a word for a total. All amounts must be above 0.
-
-    A total with such a word adds up at least `rows_min` rows.
-    """
+def _find_totals(rows: Sequence[_Row]) -> tuple[set[_Row], set[_Row]]:
+    """Return the totals, and the other rows that are named by a word for a total. All amounts must be above 0."""
     named = {row for row in rows if _WORD.fullmatch(row.name)}
     labelled = {*_labelled_totals(rows, named), *_labelled_totals(rows[::-1], named)}
     if not named:
-        return labelled, set()
+        return (labelled, set()) if len(labelled) > 1 else (set(), labelled)
     amounts = [row.amount for row in rows if row not in named and row not in labelled]
     # A run of rows adds up to the difference of two running sums, so each total needs only two lookups.
     running = list(accumulate(amounts, initial=0))
@@ -98,8 +95,8 @@ def _find_totals(rows: Sequence[_Row], rows_min: int) -> tuple[set[_Row], set[_R
     for row in rows:
         if row in named:
             ends = (count_by_sum.get(running[above] + sign * row.amount, above) for sign in (-1, 1))
-            is_sum_of_all = row.amount == running[-1] and len(amounts) >= rows_min
-            if is_sum_of_all or any(abs(end - above) >= rows_min for end in ends):
+            is_sum_of_all = row.amount == running[-1] and len(amounts) >= ROWS_MIN
+            if is_sum_of_all or any(abs(end - above) >= ROWS_MIN for end in ends):
                 totals.add(row)
         elif row not in labelled:
             above += 1
@@ -111,7 +108,7 @@ def _labelled_totals(rows: Sequence[_Row], named: set[_Row]) -> Iterator[_Row]:
     count = subtotal = 0
     for row in rows:
         has_sum = row.amount == subtotal and _LABEL.fullmatch(row.name) is not None
-        if has_sum and count > 1:
+        if has_sum and count >= ROWS_MIN:
             yield row
         # The total of a single row is not reported, but must not hide that of the next group.
         count, subtotal = (0, 0) if has_sum or row in named else (count + 1, subtotal + row.amount)

@@ -5,7 +5,7 @@ from datetime import date
 import pytest
 
 from bankd.errors import Exit
-from tests.bankctl.commands.payrolls import CONFIRM, HEADER, RECONCILE, paid, pay_as_before, warnings_of
+from tests.bankctl.commands.payrolls import HEADER, RECONCILE, paid, warnings_of
 from tests.bankctl.commands.payrolls import bank as bank
 from tests.bankctl.workbooks import SHEET, formatted, parts_of, workbook, zipped
 
@@ -94,23 +94,13 @@ STRUCK_NAME = formatted([[*HEADER, "name"], ["firm", "ann", (20, "0.00"), "Ann A
 IS_STRUCK = "is struck through, in a column that is not read"
 
 
-def test_row_with_a_struck_name_needs_a_matching_total(ask, bank):
-    for flags in ("", "--dry-run", "--expect-total 20.00"):
-        ran = ask(f"batch - --ignore name {flags}", stdin=STRUCK_NAME)
-        assert (ran.exit, paid(bank)) == (Exit.USAGE, [0, 0])
-        assert f"-:3: cell D3 {IS_STRUCK} (delete the row if it is cancelled or was paid; {CONFIRM})" in ran.err
-    ran = ask("batch - --ignore name --expect-total 1920.00", stdin=STRUCK_NAME)
-    assert (ran.exit, paid(bank)) == (Exit.OK, [20_00, 1900_00])
-    assert warnings_of(ran) == [f"cell D3 {IS_STRUCK} (its row counts anyway; check that it is not cancelled)"]
-
-
-def test_paid_row_may_have_a_struck_name(ask, bank, monkeypatch):
-    pay_as_before(ask, monkeypatch, 1)
-    ran = ask("batch - --ignore name", stdin=STRUCK_NAME)
-    assert f"(send the unpaid rows alone; leave this row out unless it is still owed; {CONFIRM})" in ran.err
-    pay_as_before(ask, monkeypatch, 2)
-    ran = ask("batch - --ignore name", stdin=STRUCK_NAME)
-    assert (ran.exit, "2 already paid" in ran.err, paid(bank)) == (Exit.OK, True, [20_00, 1900_00])
+@pytest.mark.parametrize("flags", ["", "--expect-total 1920.00"])
+def test_row_with_a_struck_name_is_paid_with_a_warning(ask, bank, flags):
+    warning = f"cell D3 {IS_STRUCK} (its row counts anyway; check that it is not cancelled)"
+    assert warnings_of(ask(f"batch - --ignore name --dry-run {flags}", stdin=STRUCK_NAME)) == [warning]
+    ran = ask(f"batch - --ignore name {flags}", stdin=STRUCK_NAME)
+    assert (ran.exit, paid(bank), warnings_of(ran)) == (Exit.OK, [20_00, 1900_00], [warning])
+    assert IS_STRUCK not in ask(f"batch - --ignore name {flags}", stdin=STRUCK_NAME).err
 
 
 def test_import_and_comparison_warn_of_a_struck_name(ask, bank):
@@ -143,14 +133,13 @@ MARCH_12 = date(2026, 3, 12)
 
 
 @pytest.mark.parametrize("text", ["25/12/2026", "12/25/2026", "25-12-26", "25.12.2026", "25/12/2026 00:00"])
-def test_dates_that_may_be_swapped_are_refused(ask, bank, text):
+def test_dates_that_may_be_swapped_get_a_warning(ask, bank, text):
     order = "month-first" if text.startswith("12") else "day-first"
     ran = ask(f"batch - --date-order {order} --expect-total 60.00", stdin=dated(MARCH_12, date(2026, 4, 4), text))
-    assert (ran.exit, paid(bank)) == (Exit.USAGE, [0, 0])
-    assert [line for line in ran.err.splitlines() if line.startswith("-:")] == [
-        f"-:2: value_date: cell D2 is the date 12 March 2026, but D4 is the text {text}, so a spreadsheet may have "
-        "swapped day and month (import the CSV again with the right locale, or send the CSV itself; "
-        "only if this date is right, make each text a date, or write it as 2026-11-30)"
+    assert (ran.exit, paid(bank)) == (Exit.OK, [60_00, 0])
+    assert [warning for warning in warnings_of(ran) if "swapped" in warning] == [
+        f"value_date: cell D2 is the date 12 March 2026, but D4 is the text {text}, so a spreadsheet may have swapped "
+        "day and month (it counts as that date; if that is wrong, use the CSV file that the sheet was made from)"
     ]
 
 
@@ -165,25 +154,12 @@ def test_dates_that_may_be_swapped_are_refused(ask, bank, text):
         ((date(2026, 12, 12), "25/12/2026"), ["2026-12-12", "2026-12-25"]),
     ],
 )
-def test_other_mixes_of_dates_and_texts_are_paid(ask, bank, days, booked):
-    assert (ask("batch -", stdin=dated(*days)).exit, days_of(bank)) == (Exit.OK, booked)
+def test_other_mixes_of_dates_and_texts_get_no_warning(ask, bank, days, booked):
+    ran = ask("batch -", stdin=dated(*days))
+    assert (ran.exit, days_of(bank), "swapped" in ran.err) == (Exit.OK, booked, False)
 
 
-def test_paid_row_is_not_refused_for_its_date(ask, bank):
-    ask("batch -", stdin=dated(MARCH_12, "2026-12-25"))
-    ran = ask("batch -", stdin=dated(MARCH_12, "25/12/2026"))
-    assert (ran.exit, "may have swapped day and month" in ran.err, paid(bank)) == (Exit.OK, True, [40_00, 0])
-
-
-def test_unpaid_rows_need_the_right_dates_when_they_are_sent_alone(ask, bank, monkeypatch):
-    with monkeypatch.context() as patch:
-        patch.setattr("bankctl.batch.plan.Plan.chunks", lambda plan: iter([[*plan.steps()][:1]]))
-        ask("batch -", stdin=dated("2026-12-25", MARCH_12))
-    ran = ask("batch -", stdin=dated("25/12/2026", MARCH_12))
-    assert "(send the unpaid rows alone; check their dates, and write each as 2026-11-30)" in ran.err
-
-
-def test_end_of_credit_that_may_be_swapped_is_refused(ask, bank):
+def test_end_of_credit_that_may_be_swapped_gets_a_warning(ask, bank):
     book = formatted([["account", "spend_until"], ["eve", cell_of(date(2030, 3, 12))], ["fay", "25.12.2030"]])
     ran = ask("account import -", stdin=book)
-    assert (ran.exit, "-:2: spend_until: cell B2 is the date 12 March 2030, but" in ran.err) == (Exit.USAGE, True)
+    assert (ran.exit, "spend_until: cell B2 is the date 12 March 2030, but" in ran.err) == (Exit.OK, True)

@@ -38,10 +38,11 @@ def refused_lines(ran):
         ("Total,11;bob,5;eve,6", [2]),
         ("bob,5;Total,11;eve,6", [3]),
         ("bob,5;eve,6;Subtotal,11;fay,1;gus,2;Total,14", [4, 7]),
-        ("bob,5;Sub-total,5;eve,6;fay,0;gus,2;Subtotal:,8;Grand Total,13;hal,1", [3, 7, 8]),
+        ("bob,5;Sub-total,5;eve,6;fay,0;gus,2;Subtotal:,8;Grand Total,13;hal,1", [7, 8]),
         ("bob,5;eve,6;North Total,11;fay,1;gus,2;South Total,3;Grand Total,14", [4, 7, 8]),
         ("Total Fitness,5;eve,6;Total,11;fay,1", [4]),
         ("Suma,5;eve,6;Total,11", [4]),
+        ("bob,5;eve,6;North Total,11;fay,1;gus,2;South Total,3", [4, 7]),
         *[
             (f"bob,5;eve,6;{word},11;fay,1", [4])
             for word in ("Gesamtergebnis", "Zwischensumme", "Sous-total", "Total général", "ИТОГО", "合計")
@@ -73,6 +74,12 @@ def test_total_with_another_amount_opens_with_a_warning(open_all):
     ran = open_all("bob,10.50;eve,20.00;TOTAL,45.50")
     said = "line 4: 'TOTAL' may be a total, to judge by its name"
     assert (ran.exit, warnings_of(ran)) == (Exit.OK, [f"{said} (its row counts anyway; check that it is an account)"])
+
+
+@pytest.mark.parametrize("rows", ["bob,5;Total,5;eve,5", "bob,5;eve,5;Total Fitness,10;gus,1"])
+def test_real_account_may_have_the_amount_of_its_neighbours(open_all, rows):
+    ran = open_all(rows)
+    assert (ran.exit, "may be a total" in ran.err) == (Exit.OK, True)
 
 
 def test_account_called_total_opens_as_the_error_advises(open_all, bank):
