@@ -228,8 +228,9 @@ class HistoryOperations(Client, Protocol):
         no other client.
 
         The watch has its own connection. It has no gaps and no repeats, even across lost connections and new leaders.
-        If a restore has gone back to before `after`, the watch logs one warning to "bankd.client", and continues. To
-        act on that, use `watch_pages` and the `rollback` of its pages.
+        If a restore has gone back to before `after`, the watch logs one warning to "bankd.client", and continues. A
+        lost payment that is sent again comes a second time, so a program that keeps sums must use `watch_pages`, and
+        check the `rollback` of each page.
 
         A node must answer the first call within `timeout_s`. For one account, that call can take as long as
         `list_transfers`. After that the watch retries until a node answers, and passes each error to `on_error`.

@@ -346,10 +346,11 @@ class Rollback:
     may_have_missed: bool
 
     def __str__(self) -> str:
-        lost = f"the bank was restored: any changes that this watch handled after {self.last_position} are lost"
+        last = self.last_position
+        lost = f"the bank was restored: of the changes handled before this warning, any after {last} are lost"
         if self.may_have_missed:
-            return f"{lost}, and it may have missed earlier ones (read again from the beginning, and compare)"
-        return f"{lost} (undo what was done for them)"
+            return f"{lost}, and the watch may have missed earlier ones (read again from the beginning, and compare)"
+        return f"{lost} (undo what was done for them, and keep the changes that follow)"
 
     def to_dict(self) -> Json:
         """Return the fields ready for JSON."""

@@ -189,7 +189,7 @@ def test_repr_has_only_the_fields_that_say_something(bank):
 @pytest.mark.parametrize(("may_have_missed", "advice"), [(False, "undo what was done"), (True, "read again")])
 def test_rollback_says_what_is_lost_and_what_to_do(may_have_missed, advice):
     rollback = Rollback("7.0", may_have_missed)
-    assert "after 7.0 are lost" in str(rollback)
+    assert "of the changes handled before this warning, any after 7.0 are lost" in str(rollback)
     assert advice in str(rollback)
     assert rollback.to_dict() == {"last_position": "7.0", "may_have_missed": may_have_missed}
 

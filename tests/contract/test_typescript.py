@@ -3,16 +3,19 @@
 import json
 import re
 import shutil
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from graphlib import TopologicalSorter
 from pathlib import Path
 
 import pytest
 
-from bankd.client import Prefix
+from bankd.client import Prefix, TransferRequest
+from bankd.errors import Exit
 from bankd.local import LocalCluster
 from bankd.server.auth.roles import Role
 from tests import ROOT
+from tests.bankctl.harness import bankctl
 from tests.contract.helpers import run
 from tests.contract.node_js import PACKAGE, make
 from tests.server.gateway.harness.calls import Bank
@@ -185,6 +188,37 @@ def test_it_spends_from_several_accounts_and_the_python_client_repeats_its_calls
             assert bank.reserve(Prefix("credit:ann:"), "revenue", 20_00, tx_id="job-8").repeated
             assert bank.settle("job-8", 12_00, tx_id="job-8-done").repeated
             assert bank.get_balance("revenue").balance == 20_00
+
+
+@pytest.mark.processes
+@pytest.mark.usefixtures("typescript")
+def test_the_sum_in_its_readme_stops_at_a_restore_and_counts_no_payment_twice(tmp_path):
+    backup, folder = str(tmp_path / "bank.snap"), tmp_path / "program"
+    folder.mkdir()
+    with LocalCluster(tmp_path, name="main", nodes=1, grpc=True) as cluster:
+        cluster.start()
+        [address] = cluster.grpc_addresses.values()
+        with cluster.client(timeout_s=60) as bank:
+            bank.create_account("dora", initial_balance=100_00)
+            bank.create_account("emil")
+            bank.transfer_many([TransferRequest("dora", "emil", 5)] * 200)  # more than a page
+            bank.transfer_many([TransferRequest("dora", "emil", 500_00), TransferRequest("emil", "dora", 1)])
+            assert bankctl("--endpoints", *cluster.endpoints, "snapshot", "save", backup).exit is Exit.OK
+            assert run_example("example_sum", folder, address) == "1000n\n"
+            bank.transfer("dora", "emil", 20_00, tx_id="lost")
+        assert run("node", "example.mjs", cwd=folder) == "3000n\n"
+
+        cluster.stop()
+        shutil.rmtree(tmp_path / "n1")
+        run(sys.executable, "-m", "bankd", "restore", backup, tmp_path / "n1.toml")
+        cluster.start()
+        with cluster.client(timeout_s=60) as bank:
+            bank.transfer("dora", "emil", 20_00, tx_id="lost")
+            bank.transfer("dora", "emil", 5_00)
+        with pytest.raises(AssertionError, match=r"Error: the bank was restored: delete sum\.json"):
+            run("node", "example.mjs", cwd=folder)
+        (folder / "sum.json").unlink()
+        assert run("node", "example.mjs", cwd=folder) == "3500n\n"
 
 
 @pytest.mark.usefixtures("typescript")

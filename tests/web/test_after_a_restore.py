@@ -15,6 +15,7 @@ from bankd.web import create_app
 from tests import ROOT
 from tests.bankctl.harness import bankctl
 from tests.client.fake_server import FakeServer
+from tests.project.pages import blocks
 from tests.web.checked_api import PAYMENT, api_of
 from tests.web.server import serving
 
@@ -42,6 +43,16 @@ def test_a_watch_in_python_logs_a_warning_and_continues(restored, caplog):
         assert next(restored.bank.watch(after=after)).transfer.tx_id == "new"
     [warning] = [record.getMessage() for record in caplog.records if record.name == "bankd.client"]
     assert f"after {restored.kept} are lost" in warning
+
+
+@pytest.mark.tools
+def test_the_sum_in_the_guide_stops_before_it_counts_a_change_of_the_restored_bank(restored):
+    [loop] = [code for code in blocks(ROOT / "docs/guide/history.md", "python") if "watch_pages" in code]
+    loop = loop.replace("hotel", "shop").replace("= 0, 0", f"= {restored.lost!r}, 2")
+    names = {"bank": restored.bank}
+    with pytest.raises(SystemExit, match=f"after {restored.kept} are lost"):
+        exec(loop, names)
+    assert (names["position"], names["received"]) == (restored.lost, 2)
 
 
 @pytest.mark.tools

@@ -1,6 +1,6 @@
 /** The calls of a bank. */
 
-import { setTimeout as sleep } from 'node:timers/promises';
+import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { create } from '@bufbuild/protobuf';
 import { commonFields, inCurrency, reserved, toAccount, toChange, toClosedPeriod, toCurrency, toListed, toTransfer } from './answers.js';
 import * as check from './arguments.js';
@@ -360,8 +360,9 @@ export class BankClient {
    * Every opened account and decided transfer in the order of the log, as they come, without gaps and repeats. It ends with the `signal`, or when
    * the program leaves its loop. If no gateway answers the first call within `timeoutMs`, that is an error. Later it waits until one answers.
    *
-   * If a restore has gone back to before its position, it emits one process warning with the code 'BANK_RESTORED', and
-   * continues. To act on that, use `getChangesPage` and the `rollback` of its pages.
+   * If a restore has gone back to before its position, it emits one process warning with the code 'BANK_RESTORED', and continues. Listeners are
+   * called before it yields a change of the restored bank, but are not awaited. A lost payment that is sent again comes a second time, so a
+   * program that keeps sums must use `getChangesPage`, and check the `rollback` of each page.
    */
   watch(conditions: ChangeConditions = {}): AsyncGenerator<Change, void, void> {
     return iterate(conditions, CHANGES_FIELDS, (taken) => this.#watch(taken));
@@ -371,7 +372,7 @@ export class BankClient {
     const { signal } = conditions;
     const nextPage = async (from: { after?: string; waitMs?: number }) => {
       const page = await this.getChangesPage({ ...conditions, ...from, limit: PAGE_SIZE });
-      if (page.rollback) warnOfRollback(page.rollback);
+      if (page.rollback) await warnOfRollback(page.rollback);
       return page;
     };
     let page = await nextPage({});
@@ -781,10 +782,14 @@ function openedBefore(account: string, note: string): BankError {
   return toError({ code: 'ALREADY_EXISTS', reason: 'ACCOUNT_EXISTS', message, retryable: false, metadata: { account } });
 }
 
-function warnOfRollback({ lastPosition, mayHaveMissed }: Rollback): void {
-  const lost = `the bank was restored: any changes that this watch handled after ${lastPosition} are lost`;
+/** Emit the warning of a restore, and wait until its listeners have been called. */
+async function warnOfRollback({ lastPosition, mayHaveMissed }: Rollback): Promise<void> {
+  const lost = `the bank was restored: of the changes handled before this warning, any after ${lastPosition} are lost`;
   const message = mayHaveMissed
-    ? `${lost}, and it may have missed earlier ones (read again from the beginning, and compare)`
-    : `${lost} (undo what was done for them)`;
+    ? `${lost}, and the watch may have missed earlier ones (read again from the beginning, and compare)`
+    : `${lost} (undo what was done for them, and keep the changes that follow)`;
   process.emitWarning(message, { code: 'BANK_RESTORED' });
+  // Node.js calls the listeners on the next tick. The restored bank's new changes also come after `lastPosition`, so a listener that ran after
+  // the program had handled them would undo them, too.
+  await nextTurn();
 }

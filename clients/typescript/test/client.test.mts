@@ -382,6 +382,23 @@ test('a watch warns once of a restore, also if it must retry afterwards', async 
   assert.deepEqual((await bank.getChangesPage({ after: '4' })).rollback, { lastPosition: '2_1', mayHaveMissed: false });
 });
 
+test('the warning of a restore arrives before the first change of the restored bank', async (context) => {
+  const seen: string[] = [];
+  const listen = (warning: Error) => seen.push(warning.message);
+  process.on('warning', listen);
+  context.after(() => process.off('warning', listen));
+  gateway.lostPosition = '4';
+  for (const after of ['3', '4']) {
+    for await (const { position } of bank.watch({ after })) {
+      seen.push(position);
+      if (position === '5') break;
+    }
+  }
+  const warning =
+    'the bank was restored: of the changes handled before this warning, any after 2_1 are lost (undo what was done for them, and keep the changes that follow)';
+  assert.deepEqual(seen, ['4', warning, '5', warning, '5']);
+});
+
 test('a watch asks for suffixes, and goes on where they are not known', async () => {
   const suffix = (gateway.suffix = 'kqzmxwimfhjqtrb');
   const seen: string[] = [];
