@@ -1,7 +1,7 @@
 """Post every change of a bank to a webhook: `python webhook.py BANK_URL WEBHOOK_URL` (docs/guide/http.md).
 
 It signs each change with the secret in WEBHOOK_SECRET, and sends it until the receiver accepts it. If the bank has
-tokens, put one into BANK_TOKEN. The file `webhook.position` remembers how far it has come.
+tokens, put one into BANK_TOKEN. The file `webhook.position` remembers how far it has come, and the change in flight.
 """
 
 import hmac
@@ -11,6 +11,7 @@ import sys
 import time
 from http.client import HTTPException, HTTPResponse
 from pathlib import Path
+from typing import Any
 from urllib.parse import urlencode
 from urllib.request import HTTPErrorProcessor, Request, build_opener
 
@@ -44,18 +45,43 @@ def send_until_accepted(request: Request) -> bytes:
         time.sleep(wait_s := min(wait_s * 2, 60))
 
 
-position = SAVED.read_text().strip() if SAVED.exists() else "0"
-while True:
-    url = f"{BANK}/v1/changes?{urlencode({'after': position, 'wait_s': 30})}"
+def read_page(after: str, wait_s: int) -> Any:
+    """Return the page of changes after a position. Exit if a restore has gone back to before that position."""
+    url = f"{BANK}/v1/changes?{urlencode({'after': after, 'wait_s': wait_s})}"
     page = json.loads(send_until_accepted(Request(url, headers=AUTHORIZATION)))
     if rollback := page.get("rollback"):  # The receiver has changes that the bank has lost, and that may come again.
         # After a restore from another history, the receiver may also lack earlier changes.
         last = "0" if rollback["may_have_missed"] else rollback["last_position"]
-        sys.exit(f"the bank was restored: let the receiver undo the changes after {last}, and write that into {SAVED}")
+        advice = f"let the receiver undo the changes after {last}, and overwrite {SAVED} with that position"
+        sys.exit(f"the bank was restored: {advice}")
+    return page
+
+
+def save(position: str, in_flight: str) -> None:
+    """Replace the saved positions atomically, and wait for the disk, so that they survive a power failure."""
+    with SAVED.with_suffix(".new").open("w") as file:
+        file.write(f"{position} {in_flight}".strip())
+        file.flush()
+        os.fsync(file.fileno())
+    SAVED.with_suffix(".new").replace(SAVED)
+    if os.name == "posix":  # Windows cannot open a folder.
+        folder = os.open(SAVED.parent, os.O_RDONLY)
+        os.fsync(folder)
+        os.close(folder)
+
+
+# The receiver has accepted every change up to `position`. It may also have the next one, at the position `in_flight`.
+position, _, in_flight = (SAVED.read_text().strip() if SAVED.exists() else "0").partition(" ")
+while True:
+    page = read_page(position, wait_s=1 if in_flight else 30)
+    if in_flight:
+        # A restore may have lost only that change. Ask after reading the page, or a restore in between goes unnoticed.
+        read_page(in_flight, wait_s=0)
     for change in page["changes"]:
+        save(position, in_flight=change["position"])
         body = json.dumps(change).encode()
         headers = {"Content-Type": "application/json", "Signature-SHA256": hmac.new(SECRET, body, "sha256").hexdigest()}
         send_until_accepted(Request(WEBHOOK, body, headers))
+        position, in_flight = change["position"], ""
     position = page["position"]
-    SAVED.with_suffix(".new").write_text(position)
-    SAVED.with_suffix(".new").replace(SAVED)
+    save(position, in_flight)

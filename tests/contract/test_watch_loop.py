@@ -1,4 +1,4 @@
-"""The loop in docs/guide/grpc.md that watches changes, run as written behind a connection that goes silent."""
+"""The loop in docs/guide/grpc.md that watches changes, run as written: after a restore, and on a silent connection."""
 
 import contextlib
 import queue
@@ -6,11 +6,12 @@ import re
 import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 
 import grpc
 import pytest
 
-from bankd.pb.ledger_pb2 import ListChangesRequest
+from bankd.pb.ledger_pb2 import ListChangesRequest, ListChangesResponse
 from bankd.pb.ledger_pb2_grpc import LedgerServiceStub
 from bankd.server.http2.frames import ACK, PING, PING_BYTES
 from tests import ROOT
@@ -105,6 +106,15 @@ def test_loop_goes_on_after_its_connection_went_silent(bank, gateway_address, na
         relay.go_silent()
         bank.create(f"{name}-after")
         assert opened.get(timeout=WAIT_S_MAX) == f"{name}-after"
+
+
+@pytest.mark.parametrize(("may_have_missed", "last"), [(False, "5_1"), (True, "0")])
+def test_loop_stops_at_a_restore_and_says_where_to_go_on(may_have_missed, last):
+    page = ListChangesResponse(rollback={"last_position": "5_1", "may_have_missed": may_have_missed})
+    names = {"grpc": grpc, "ListChangesRequest": ListChangesRequest, "load_position": lambda: "9_1"}
+    names["ledger"] = SimpleNamespace(WatchChanges=lambda _request: [page])
+    with pytest.raises(SystemExit, match=f"undo the changes after {last}, and store that position"):
+        exec(block_with("ledger.WatchChanges("), names)
 
 
 @pytest.mark.parametrize(

@@ -1,8 +1,12 @@
 """A bank is restored from an older backup: what its watches and its clients are told, at each door."""
 
+import json
 import os
+import socket
 import subprocess
 import sys
+from contextlib import ExitStack, contextmanager
+from http.client import parse_headers
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -34,7 +38,7 @@ def restored(tmp_path_factory):
     subprocess.run([sys.executable, "-m", "bankd", "restore", backup, new], check=True, capture_output=True)
     with open_bank(new, shared=True) as bank:
         bank.transfer("ann", "shop", 1, tx_id="new")
-        yield SimpleNamespace(bank=bank, folder=new, kept=kept, lost=lost)
+        yield SimpleNamespace(bank=bank, folder=new, old_folder=old, kept=kept, lost=lost)
 
 
 @pytest.mark.tools
@@ -84,6 +88,61 @@ def test_the_example_of_a_webhook_stops_and_keeps_its_position(restored, tmp_pat
         ran = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=30)
     assert (ran.returncode, saved.read_text()) == (1, f"{restored.lost}\n")
     assert f"undo the changes after {restored.kept}" in ran.stderr
+
+
+@contextmanager
+def webhook(folder, server):
+    """Run the example. Yield its process, and a function that takes its next change and accepts it or not."""
+    with socket.create_server(("127.0.0.1", 0)) as listener, ExitStack() as connections:
+        listener.settimeout(60)
+
+        def receive(*, accept):
+            connection = connections.enter_context(listener.accept()[0])
+            with connection.makefile("rb") as request:
+                request.readline()
+                change = json.loads(request.read(int(parse_headers(request)["content-length"])))
+            if accept:
+                connection.sendall(b"HTTP/1.1 204 No Content\r\n\r\n")
+            return change["transfer"]["tx_id"] if "transfer" in change else change["account"]["account"]
+
+        url = f"http://127.0.0.1:{listener.getsockname()[1]}"
+        command = [sys.executable, ROOT / "examples/webhook.py", server.url, url]
+        environment = {**os.environ, "WEBHOOK_SECRET": "s3cret"}
+        with subprocess.Popen(command, cwd=folder, env=environment, stderr=subprocess.PIPE, text=True) as program:
+            try:
+                yield program, receive
+            finally:
+                program.kill()
+
+
+def kill_webhook_during(tx_id, folder, bank_folder):
+    """The receiver gets all changes up to this transfer, which are one page, and does not answer the last one."""
+    names = ["ann", "shop", "quiet", "kept", "lost"]
+    with serving(folder, bank_folder) as server, webhook(folder, server) as (_, receive):
+        for name in names[: names.index(tx_id) + 1]:
+            assert receive(accept=name != tx_id) == name
+
+
+@pytest.mark.tools
+@pytest.mark.processes
+def test_the_webhook_stops_if_a_restore_has_lost_the_change_that_was_in_flight(restored, tmp_path):
+    kill_webhook_during("lost", tmp_path, restored.old_folder)
+    with serving(tmp_path, restored.folder) as server:
+        for _ in range(2):  # A supervisor may start it again.
+            with webhook(tmp_path, server) as (program, _):
+                assert f"undo the changes after {restored.kept}," in program.communicate(timeout=30)[1]
+                assert program.returncode == 1
+        (tmp_path / "webhook.position").write_text(f"{restored.kept}\n")
+        with webhook(tmp_path, server) as (_, receive):
+            assert receive(accept=True) == "new"
+
+
+@pytest.mark.tools
+@pytest.mark.processes
+def test_the_webhook_repeats_the_change_that_was_in_flight_if_it_has_survived(restored, tmp_path):
+    kill_webhook_during("kept", tmp_path, restored.old_folder)
+    with serving(tmp_path, restored.folder) as server, webhook(tmp_path, server) as (_, receive):
+        assert [receive(accept=True), receive(accept=True)] == ["kept", "new"]
 
 
 def test_a_web_server_answers_503_and_asks_for_its_restart():

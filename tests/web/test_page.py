@@ -68,11 +68,14 @@ def test_the_commands_answer_as_shown_and_the_webhook_gets_each_change(tmp_path)
                 json.loads(shown) | {"title": ""}
             )
 
+        def is_idle():
+            return saved.exists() and len(saved.read_text().split()) == 1  # No change is in flight.
+
         def push_until(count):
             command = [sys.executable, "webhook.py", server.url, f"http://127.0.0.1:{receiver.server_port}"]
             with subprocess.Popen(command, cwd=tmp_path, env={**os.environ, "WEBHOOK_SECRET": "s3cret"}) as program:
                 try:
-                    wait_until("all changes have arrived", lambda: len(receiver.changes) >= count and saved.exists())
+                    wait_until("all changes have arrived", lambda: len(receiver.changes) >= count and is_idle())
                 finally:
                     program.kill()
 
