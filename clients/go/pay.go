@@ -44,7 +44,8 @@ const (
 )
 
 // pay sends a transfer until it has an answer. The request, and so its id, is the same in every try: money moves once.
-// If it returns perhapsPaid, call it again later with the same id.
+// If it returns perhapsPaid, call it again later with the same id. Even if no try of this call has paid, an earlier run
+// may have. So only an invalid bill and an id conflict mean "not paid".
 func pay(ctx context.Context, client bank.BankServiceClient, bill *bank.TransferRequest) (answer *bank.TransferResponse, perhapsPaid bool, err error) {
 	for delay := 100 * time.Millisecond; ; delay *= 2 {
 		try, cancel := context.WithTimeout(ctx, tryLimit)
@@ -54,14 +55,12 @@ func pay(ctx context.Context, client bank.BankServiceClient, bill *bank.Transfer
 			return answer, false, nil
 		}
 		switch status.Code(err) {
-		case codes.Unavailable, codes.ResourceExhausted: // with details it comes from the gateway: nothing was done
-			perhapsPaid = perhapsPaid || len(status.Convert(err).Details()) == 0
-		case codes.DeadlineExceeded, codes.Unknown, codes.Canceled, codes.Internal:
-			perhapsPaid = true
+		case codes.Unavailable, codes.ResourceExhausted, codes.DeadlineExceeded, codes.Unknown, codes.Canceled, codes.Internal:
+			// Try again after the delay.
 		case codes.InvalidArgument, codes.AlreadyExists: // true whatever happened before
 			return nil, false, err
 		default:
-			return nil, perhapsPaid, err
+			return nil, true, err
 		}
 		if delay > 2*time.Second {
 			delay = 2 * time.Second
@@ -69,7 +68,7 @@ func pay(ctx context.Context, client bank.BankServiceClient, bill *bank.Transfer
 		select {
 		case <-time.After(time.Duration(rand.Int63n(int64(delay)))):
 		case <-ctx.Done():
-			return nil, perhapsPaid, err
+			return nil, true, err
 		}
 	}
 }

@@ -17,7 +17,6 @@ import bank.v1.BankServiceGrpc;
 import bank.v1.BankServiceGrpc.BankServiceBlockingStub;
 import io.grpc.ManagedChannel;
 import io.grpc.ManagedChannelBuilder;
-import io.grpc.Metadata;
 import io.grpc.Status;
 import io.grpc.StatusRuntimeException;
 import java.time.Duration;
@@ -28,20 +27,19 @@ public final class Pay {
     private static final long TIME_LIMIT_MS = 20_000; // for all tries together
     private static final long TRY_LIMIT_MS = 5_000;
 
-    /** The gateway sends it with every error of its own. */
-    private static final Metadata.Key<byte[]> DETAILS = Metadata.Key.of("grpc-status-details-bin", Metadata.BINARY_BYTE_MARSHALLER);
-
-    /** The money may have moved. Call `pay` again later with the same id. */
+    /** The money may have moved, in this run or an earlier one. Call `pay` again later with the same id. */
     static final class PerhapsPaid extends Exception {
         PerhapsPaid(Throwable cause) {
             super(cause);
         }
     }
 
-    /** Send a transfer until it has an answer. The request, and so its id, is the same in every try: money moves once. */
+    /**
+     * Send a transfer until it has an answer. The request, and so its id, is the same in every try: money moves once.
+     * Even if no try of this call has paid, an earlier run may have. So only an invalid bill and an id conflict mean "not paid".
+     */
     static TransferResponse pay(BankServiceBlockingStub bank, TransferRequest bill) throws PerhapsPaid {
         long end = System.nanoTime() + Duration.ofMillis(TIME_LIMIT_MS).toNanos();
-        boolean perhapsPaid = false;
         for (long delayMs = 100; ; delayMs = Math.min(2 * delayMs, 2_000)) {
             long leftMs = Duration.ofNanos(end - System.nanoTime()).toMillis();
             StatusRuntimeException error;
@@ -53,14 +51,11 @@ public final class Pay {
             boolean tryAgain = true;
             switch (error.getStatus().getCode()) {
                 case UNAVAILABLE:
-                case RESOURCE_EXHAUSTED: // with details it comes from the gateway: nothing was done
-                    perhapsPaid |= error.getTrailers() == null || !error.getTrailers().containsKey(DETAILS);
-                    break;
+                case RESOURCE_EXHAUSTED:
                 case DEADLINE_EXCEEDED:
                 case UNKNOWN:
                 case CANCELLED:
                 case INTERNAL:
-                    perhapsPaid = true;
                     break;
                 case INVALID_ARGUMENT:
                 case ALREADY_EXISTS: // true whatever happened before
@@ -76,10 +71,7 @@ public final class Pay {
                 Thread.currentThread().interrupt(); // for the caller, who also has to know about the money
                 tryAgain = false;
             }
-            if (!tryAgain) {
-                if (perhapsPaid) throw new PerhapsPaid(error);
-                throw error;
-            }
+            if (!tryAgain) throw new PerhapsPaid(error);
         }
     }
 

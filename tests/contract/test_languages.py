@@ -9,6 +9,7 @@ from pathlib import Path
 
 import grpc
 import pytest
+from google.rpc import error_details_pb2, status_pb2
 
 from bankd.pb import bank_pb2, bank_pb2_grpc
 from tests.client.fake_server import NeverAnswer
@@ -162,6 +163,38 @@ def test_program_sends_the_same_id_again_when_it_got_no_answer(program, node):
     assert node.bank.ledger.transfer_count == 1
 
 
+class RefusingBank(bank_pb2_grpc.BankServiceServicer):
+    """Refuses each try with an error that has details, as a gateway's errors do."""
+
+    def __init__(self, code):
+        self._code = code
+
+    def Transfer(self, request, context):
+        status = status_pb2.Status(code=self._code.value[0], message="not now")
+        status.details.add().Pack(error_details_pb2.ErrorInfo(reason=self._code.name))
+        context.set_trailing_metadata([("grpc-status-details-bin", status.SerializeToString())])
+        context.abort(self._code, status.message)
+
+
+def pay_at(program, servicer, exit_code):
+    server = grpc.server(ThreadPoolExecutor(1))
+    bank_pb2_grpc.add_BankServiceServicer_to_server(servicer, server)
+    port = server.add_insecure_port("127.0.0.1:0")
+    server.start()
+    try:
+        return pay(program, f"127.0.0.1:{port}", "a", "b", "60", "t", exit_code=exit_code)
+    finally:
+        server.stop(None).wait()
+
+
+@pytest.mark.nightly
+@pytest.mark.tools
+@pytest.mark.parametrize("code", ["UNAVAILABLE", "UNAUTHENTICATED", "FAILED_PRECONDITION"])
+def test_program_says_perhaps_paid_if_an_error_says_nothing_about_an_earlier_run(program, code):  # K11
+    printed = pay_at(program, RefusingBank(grpc.StatusCode[code]), exit_code=6)
+    assert printed.startswith("perhaps paid: run this again with the same id: ")
+
+
 class NewerBank(bank_pb2_grpc.BankServiceServicer):
     """Its transfers can end in a way that no program knows today."""
 
@@ -172,12 +205,7 @@ class NewerBank(bank_pb2_grpc.BankServiceServicer):
 @pytest.mark.nightly
 @pytest.mark.tools
 def test_program_says_perhaps_paid_if_it_does_not_know_the_status(program):
-    server = grpc.server(ThreadPoolExecutor(1))
-    bank_pb2_grpc.add_BankServiceServicer_to_server(NewerBank(), server)
-    port = server.add_insecure_port("127.0.0.1:0")
-    server.start()
-    printed = pay(program, f"127.0.0.1:{port}", "a", "b", "60", "t", exit_code=6)
-    server.stop(None).wait()
+    printed = pay_at(program, NewerBank(), exit_code=6)
     assert printed == "perhaps paid: send it again with the same id from a newer program: status 99\n"
 
 

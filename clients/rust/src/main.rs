@@ -22,16 +22,16 @@ const TRY_LIMIT: Duration = Duration::from_secs(5);
 
 /// Why there is no answer.
 enum Failed {
-    /// The money may have moved. Call `pay` again later with the same id.
+    /// The money may have moved, in this run or an earlier one. Call `pay` again later with the same id.
     PerhapsPaid(Status),
     NotPaid(Status),
 }
 
 /// Send a transfer until it has an answer. The bill, and so its id, is the same in every try: money moves once.
+/// Even if no try of this call has paid, an earlier run may have. So only an invalid bill and an id conflict mean "not paid".
 async fn pay(bank: &mut BankServiceClient<Channel>, bill: &TransferRequest) -> Result<TransferResponse, Failed> {
     let end = Instant::now() + TIME_LIMIT;
     let mut delay = Duration::from_millis(100);
-    let mut perhaps_paid = false;
     loop {
         let mut request = Request::new(bill.clone());
         request.set_timeout(TRY_LIMIT.min(end - Instant::now()));
@@ -40,22 +40,14 @@ async fn pay(bank: &mut BankServiceClient<Channel>, bill: &TransferRequest) -> R
             Err(error) => error,
         };
         let try_again = match error.code() {
-            // With details it comes from the gateway: nothing was done.
-            Code::Unavailable | Code::ResourceExhausted => {
-                perhaps_paid |= error.details().is_empty();
-                true
-            }
-            Code::DeadlineExceeded | Code::Unknown | Code::Cancelled | Code::Internal => {
-                perhaps_paid = true;
-                true
-            }
+            Code::Unavailable | Code::ResourceExhausted | Code::DeadlineExceeded | Code::Unknown | Code::Cancelled | Code::Internal => true,
             // True whatever happened before.
             Code::InvalidArgument | Code::AlreadyExists => return Err(Failed::NotPaid(error)),
             _ => false,
         };
         let wait = delay.mul_f64(rand::random());
         if !try_again || Instant::now() + wait >= end {
-            return Err(if perhaps_paid { Failed::PerhapsPaid(error) } else { Failed::NotPaid(error) });
+            return Err(Failed::PerhapsPaid(error));
         }
         tokio::time::sleep(wait).await;
         delay = (delay * 2).min(Duration::from_secs(2));
