@@ -445,6 +445,9 @@ export class BankClient {
   /**
    * Move money many times, in requests of 1000 transfers, one after the other. A transfer that fails does not stop the rest: each has a
    * result, in order, with its `error` if there is one. `timeoutMs` is for each request.
+   *
+   * The transfers of one request take effect in order. But if a request fails as a whole, the later ones are still sent, so its retry comes after
+   * them. If other transfers need the money of a transfer, make that one first with `transfer`.
    */
   async transferMany(transfers: Iterable<TransferRequest>, options: CallOptions = {}): Promise<TransferResult[]> {
     return this.#calls.asOneCall(async (caller) => {
@@ -493,6 +496,9 @@ export class BankClient {
   /**
    * Make many transactions, in requests of at most 1000 legs, one after the other. One that fails does not stop the rest: each has a result, in
    * order, with its `error` if there is one. `timeoutMs` is for each request.
+   *
+   * The transactions of one request take effect in order. But if a request fails as a whole, the later ones are still sent, so its retry comes
+   * after them. If other transactions depend on a transaction, make that one first with `submit`.
    */
   async submitMany(transactions: Iterable<TransactionRequest>, options: CallOptions = {}): Promise<TransactionResult[]> {
     return this.#calls.asOneCall(async (caller) => {

@@ -169,6 +169,13 @@ test('each transfer of many has its own result', async () => {
   assert.deepEqual(unknown.map(({ error }) => error instanceof OutcomeUnknownError && error.txId), ['bill', 'second']);
 });
 
+test('a request that fails as a whole does not stop the next one, as in Python', async () => {
+  gateway.script.push({ refuse: 'UNAVAILABLE', retryAfterS: LATER });
+  const results = await bank.transferMany(Array.from({ length: 1001 }, (_, number) => ({ ...BILL, txId: `wage-${number}` })));
+  assert.equal(results.filter(({ error }) => error instanceof UnavailableError).length, 1000);
+  assert.deepEqual([...gateway.arrived.keys()], ['wage-1000']);
+});
+
 test('an invalid transfer of many does not stop the others', async () => {
   gateway.script.push({ refuse: 'INVALID_ARGUMENT', metadata: { row: '1' } }, { refuse: 'INVALID_ARGUMENT', metadata: { row: '1' } });
   const results = await bank.transferMany(['first', 'invalid', 'invalid too', 'last'].map((txId) => ({ ...BILL, txId })));
