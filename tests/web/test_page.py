@@ -98,6 +98,15 @@ def test_the_table_has_every_route():
     assert PAGE.read_text() == with_routes(PAGE.read_text()), "run `make docs`"
 
 
+def test_the_table_and_the_schema_advise_the_same_key_after_any_5xx(tmp_path):
+    [row] = [line for line in PAGE.read_text().splitlines() if "**may have paid**" in line]
+    with TestClient(create_app(tmp_path, anonymous="write"), "http://localhost") as http:
+        description = http.get("/v1/openapi.json").json()["info"]["description"]
+    [paragraph] = [line for line in description.splitlines() if "may have taken effect" in line]
+    for advice in row, paragraph:
+        assert [words for words in ("429", "any 5xx", "502", "again with the same key") if words not in advice] == []
+
+
 def test_the_mounted_application_answers(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     open_bank("my-bank").close()

@@ -40,7 +40,8 @@ routes and all callers, and takes effect at most once, forever. There is one exc
 without a currency or settings are kept apart from all others. So give each write a key of its own. Quotes are part of \
 a key: `"order-7"` and `order-7` are two keys, and would pay twice.
 
-If you get 429, 503, 504 or no answer, the write may have taken effect: send it again with the same key.
+If you get 429, any 5xx (also a proxy's 502) or no answer, the write may have taken effect: send it again with the \
+same key.
 
 Every list has a `next`. Pass it back as `?next=`, until it is null.
 
