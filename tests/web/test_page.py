@@ -3,6 +3,7 @@
 import hmac
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -105,6 +106,13 @@ def test_the_table_and_the_schema_advise_the_same_key_after_any_5xx(tmp_path):
     [paragraph] = [line for line in description.splitlines() if "may have taken effect" in line]
     for advice in row, paragraph:
         assert [words for words in ("429", "any 5xx", "502", "again with the same key") if words not in advice] == []
+
+
+def test_the_encoded_key_names_the_id_that_the_page_shows(tmp_path):
+    tx_id, key = re.search(r"send the id `(\S+)` as `(\S+)`", " ".join(PAGE.read_text().split())).groups()
+    with TestClient(create_app(tmp_path, anonymous="write"), "http://localhost") as http:
+        body = {"legs": [{"kind": "open", "account": "ann"}]}
+        assert http.post("/v1/transactions", json=body, headers={"Idempotency-Key": key}).json()["tx_id"] == tx_id
 
 
 def test_the_mounted_application_answers(tmp_path, monkeypatch):
