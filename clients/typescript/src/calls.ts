@@ -5,7 +5,7 @@
  * the ledger or with an `OutcomeUnknownError`, whatever else happens afterwards.
  */
 
-import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { create, type DescMessage, type DescMethodUnary, type MessageShape } from '@bufbuild/protobuf';
 import { Metadata, status, type ServiceError } from '@grpc/grpc-js';
 import { withFields } from './arguments.js';
@@ -16,6 +16,7 @@ import { OutageLog } from './outages.js';
 import { hasToken, refuseNewWrites } from './own_token.js';
 import { ReadMode, type ReadOptions } from './pb/bankd/pb/bank_pb.js';
 import { LedgerService, ListCurrenciesRequestSchema } from './pb/bankd/pb/ledger_pb.js';
+import { pause } from './signals.js';
 
 export interface Limits extends CallOptions {
   /** The request has a condition that came with transactions. An older gateway or node would ignore it, and list the wrong things. */
@@ -154,7 +155,7 @@ export class Calls implements Caller {
         if (last.refusal.code === 'UNAVAILABLE' || isTimeout(last)) this.#outages.begin(last.refusal.message);
         throw final(last, unknown, id);
       }
-      await sleep(delayMs, undefined, signal && { signal }).catch(() => {}); // an abort is looked for above
+      await pause(delayMs, signal); // an abort is looked for above
     }
   }
 

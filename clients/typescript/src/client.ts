@@ -1,6 +1,6 @@
 /** The calls of a bank. */
 
-import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { create } from '@bufbuild/protobuf';
 import { commonFields, inCurrency, reserved, toAccount, toChange, toClosedPeriod, toCurrency, toListed, toTransfer } from './answers.js';
 import * as check from './arguments.js';
@@ -75,6 +75,7 @@ import {
   type TransfersPage,
 } from './results.js';
 import { Charge, needsPlainLegs } from './excess.js';
+import { pause } from './signals.js';
 import { checkId, checkPrefix, findSources, mayBeRetry, SETTLE_FIELDS, recordedLegs, settlingLegs, SPEND_REQUEST_FIELDS, takeReservation, withClosed, withLeftOut } from './spending.js';
 import type { ReserveRequest, SettleRequest, SpendRequest, WaterfallRequest } from './spending.js';
 import {
@@ -383,7 +384,7 @@ export class BankClient {
       } catch (error) {
         if (!(error instanceof BankError && error.retryable)) throw error;
         page = { ...page, changes: [] };
-        await sleep(RETRY_MS, undefined, signal && { signal }).catch(() => {}); // the next call looks for an abort
+        await pause(RETRY_MS, signal); // the next call looks for an abort
       }
     }
   }

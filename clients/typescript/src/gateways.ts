@@ -5,6 +5,7 @@ import { Client, connectivityState, Metadata, status, type ChannelOptions, type 
 import { Failure, readFailure } from './errors.js';
 import { isLoopback } from './options.js';
 import { SilenceWatch, type OutageLog } from './outages.js';
+import { onAbort } from './signals.js';
 import { secure, type Tls } from './tls.js';
 
 export interface Limits {
@@ -159,13 +160,13 @@ export class Gateway {
         cancel();
       };
       const call = this.#client.makeUnaryRequest(path, asIs, asIs, body, metadata, { deadline: Date.now() + timeoutMs }, (error, answer) => {
-        signal?.removeEventListener('abort', cancel);
+        unregister();
         if (this.#waiting.delete(fail) && !(error && isGivenUp(error))) this.#silence.heard(this.#waiting.size > 0);
         resolve(error ?? answer ?? EMPTY);
       });
       this.#waiting.add(fail);
       this.#silence.expect();
-      signal?.addEventListener('abort', cancel);
+      const unregister = onAbort(signal, cancel);
     });
   }
 }
@@ -175,13 +176,13 @@ function within(answer: Promise<Buffer | ServiceError>, { timeoutMs, signal }: L
   return new Promise((resolve) => {
     const end = (result: Buffer | ServiceError) => {
       clearTimeout(timer);
-      signal?.removeEventListener('abort', cancel);
+      unregister();
       resolve(result);
     };
     const fail = (code: status, details: string) => end(serviceError(code, details));
     const cancel = () => fail(status.CANCELLED, 'the call was aborted');
     const timer = setTimeout(() => fail(status.DEADLINE_EXCEEDED, 'no connection in time'), timeoutMs);
-    signal?.addEventListener('abort', cancel);
+    const unregister = onAbort(signal, cancel);
     void answer.then(end);
   });
 }

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { getEventListeners } from 'node:events';
 import { createServer } from 'node:http';
 import { createRequire } from 'node:module';
 import { connect, createServer as createTcpServer, type AddressInfo, type Socket } from 'node:net';
@@ -415,6 +416,28 @@ test('a watch asks for suffixes, and goes on where they are not known', async ()
   }
   assert.deepEqual(seen, [`4-${suffix}`, '5', '6']);
   assert.deepEqual(gateway.suffixesSent, ['', suffix, '']);
+});
+
+test('calls that share a signal add one listener to it, and remove it when the last one ends', async () => {
+  const { signal } = new AbortController();
+  const listeners = new Set<number>();
+  gateway.onHealthCheck = gateway.onCall = () => void listeners.add(getEventListeners(signal, 'abort').length);
+  gateway.script.push(...Array<Step>(20).fill({ refuse: 'UNAVAILABLE', retryAfterS: 0 })); // They also wait before a retry.
+  await Promise.all(Array.from({ length: 20 }, (_, number) => bank.transfer({ ...BILL, txId: `bill-${number}` }, { signal })));
+  assert.deepEqual([...listeners], [1]); // Node.js warns of more than 10.
+  assert.equal(getEventListeners(signal, 'abort').length, 0);
+});
+
+test('a shared signal aborts every call that is left, whether it waits for an answer or for its retry', async () => {
+  const abort = new AbortController();
+  const pay = (txId: string) => bank.transfer({ ...BILL, txId }, { signal: abort.signal, timeoutMs: 2000 * LATER });
+  await pay('before');
+  gateway.script.push({ refuse: 'UNAVAILABLE', retryAfterS: LATER }, 'silence', 'silence');
+  const calls = ['waits', 'silent', 'silent too'].map((txId) => pay(txId).catch((error: Error) => error.name));
+  await pay('meanwhile');
+  abort.abort();
+  assert.deepEqual(await Promise.all(calls), ['AbortError', 'OutcomeUnknownError', 'OutcomeUnknownError']);
+  assert.equal(getEventListeners(abort.signal, 'abort').length, 0);
 });
 
 test('calls that begin together wait for one connection, each for as long as it likes', async () => {
