@@ -126,7 +126,7 @@ def lags_without_room() -> Refusal:
 
 
 def disk_hangs() -> Refusal:
-    message = "this node lacks the newest writes, because its disk hangs (ask another node)"
+    message = "this node lacks the newest writes, because its disk hangs or fails (ask another node)"
     return _retryable(Code.UNAVAILABLE, "TOO_OLD", message)
 
 

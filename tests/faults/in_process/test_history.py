@@ -1,17 +1,22 @@
 """The oldest transfers leave the memory for files, and callers get the same answers."""
 
+from unittest.mock import patch
+
 import pytest
 import trio
 
 from bankd.core.versions import CLUSTER_VERSION_NEWEST, HISTORY_SINCE
 from bankd.errors import BankError, DiskFailed, IdConflict
+from bankd.server.node.replica_driver import snapshots, stalls
 from bankd.server.node.replica_driver.view import node_status
 from bankd.server.node.tasks import history_repair
 from bankd.server.node.tasks import run as tasks
 from bankd.simulator.history.records import BalanceFound
 from bankd.storage.files.file_names import REFERENCES_SUFFIX
-from bankd.storage.replica import manager
+from bankd.storage.replica import history_jobs, manager
 from bankd.storage.replica.history_jobs import HistoryJobs
+from bankd.storage.replica.history_reads import read_history
+from bankd.storage.replica.jobs import long_pause
 from bankd.types import NodeId
 from tests.faults.in_process.harness.client import open_two
 from tests.faults.in_process.steps import FILE_ROWS, install, pay, spilled_rows, wait_spilled
@@ -290,3 +295,41 @@ async def test_a_leader_whose_read_for_an_entry_hangs_lets_another_node_lead(clu
         jobs.read_later(wanted)
     await cluster.wait_until(lambda: node.replica.ledger.applied_index == node.replica.raft.commit_index)
     assert not node_status(node).shortages
+
+
+@pytest.mark.faults
+async def test_a_long_read_that_makes_progress_changes_no_leader(cluster, client, monkeypatch, caplog):
+    def read_slowly(files, wanted):
+        for _ in range(round(3 * stalls.STALL_S / snapshots.LONG_PAUSE_S)):
+            yield long_pause
+        return (yield from read_history(files, wanted))
+
+    await open_two(client)
+    await pay(client, 40)
+    await wait_spilled(cluster, 4 * FILE_ROWS)
+    leader = await cluster.wait_leader()
+    term = cluster.node(leader).replica.raft.term
+    monkeypatch.setattr(history_jobs, "read_history", read_slowly)
+    began_s = trio.current_time()
+    again = await client.bank.try_transfer("a", "b", 1, tx_id="t0", timeout_s=30)
+    assert (again.ok, trio.current_time() - began_s > 2 * stalls.STALL_S) == (True, True)
+    assert (cluster.node(leader).replica.raft.term, "log_stalled" in caplog.text) == (term, False)
+    monkeypatch.undo()
+
+
+@pytest.mark.faults
+async def test_a_follower_that_cannot_read_what_an_entry_needs_sends_its_readers_away(cluster, client):
+    await open_two(client)
+    await pay(client, 40)
+    await wait_spilled(cluster, 4 * FILE_ROWS)
+    follower = cluster.followers()[0]
+    node, file = cluster.node(follower), cluster.hosts[follower].disk._names[files_of(cluster, follower)[0]]
+    with patch.object(HistoryJobs, "check_later"), patch.object(history_repair, "REPAIR_S", 60):
+        file.flip(800)
+        await client.bank.try_transfer("a", "b", 1, tx_id="t0")
+        await pay(client, 1, first=40)
+        await cluster.wait_until(lambda: node.replica.is_stuck)
+        assert node.stalls.last_reachable_index == node.replica.ledger.applied_index
+        async with cluster.client(follower) as reader:
+            assert await reader.balance("b", timeout_s=0.9) == BalanceFound(41)
+        file.flip(800)

@@ -91,6 +91,8 @@ class Health:
             return "the node is still applying its log"
         if not node.resources.takes_writes and node.stalls.leader_applied_index > node.replica.ledger.applied_index:
             return "the node has no room for new writes, so its data is old"
+        if node.replica.is_stuck:
+            return "the node applies no writes, because it cannot read a history file"
         stall = node.stalls.own or node.stalls.hung_read  # set if it has stopped storing or applying the log
         return self.why_stuck() or ("" if stall is None else f"the node {stall.text}")
 

@@ -7,7 +7,8 @@ hung one on a quiet day only three. So a member *stalls* if it lacks an entry th
 Each node checks itself, and learns the leader's progress by gossip. The leader also checks its followers, because they
 may run an older release, or their acknowledgements may be lost.
 
-A node also stands still if it stores the log, but an entry waits for a read of a history file that never ends.
+A node also stands still if it stores the log, but an entry waits for a read of a history file that fails, or that
+makes no progress.
 """
 
 import logging
@@ -47,16 +48,21 @@ class Stalls:
         # Each sample is (term, commit index). The first is the oldest, and was taken about STALL_S ago.
         self._samples = deque([(Term(0), LogIndex(0))] * count, maxlen=count)
         self._awaited = deque[RowsWanted | None]([None] * count, maxlen=count)  # `awaited_rows` at each sample
+        self._row_steps = deque([0] * count, maxlen=count)
         self._next_sample_s = float("-inf")
         self._logged: Shortage | None = None  # the stall that was logged last; None while there is none
 
-    def tick(self, now_s: float) -> None:
-        """Take a sample if one is due, and log when this node begins or ceases to stall."""
+    def tick(self, now_s: float, row_steps: int) -> None:
+        """Take a sample if one is due, and log when this node begins or ceases to stall.
+
+        `row_steps` counts the finished steps of all reads that entries may wait for.
+        """
         if now_s < self._next_sample_s:
             return
         self._next_sample_s = now_s + SAMPLE_INTERVAL_S
         self._samples.append((self._raft.term, max(self._raft.commit_index, self.leader_applied_index)))
         self._awaited.append(self._replica.awaited_rows)
+        self._row_steps.append(row_steps)
         if (stall := self.own or self.hung_read) is self._logged:
             return
         self._logged = stall
@@ -78,14 +84,18 @@ class Stalls:
 
     @property
     def hung_read(self) -> Shortage | None:
-        """READ_HANGS if the next entry has waited for one read of history files since the oldest sample."""
+        """READ_HANGS if the next entry has waited for a read since the oldest sample, and no step has ended since.
+
+        A read of thousands of old ids may take much longer on a sound disk, and does so on every node.
+        """
         awaited = self._awaited[0]
-        return READ_HANGS if awaited is not None and awaited is self._replica.awaited_rows else None
+        is_waiting = awaited is not None and awaited is self._replica.awaited_rows
+        return READ_HANGS if is_waiting and self._row_steps[0] == self._row_steps[-1] else None
 
     @property
     def last_reachable_index(self) -> LogIndex | None:
-        """The last entry that this node can apply while its disk hangs, or None if the disk works."""
-        if self.hung_read:
+        """The last entry that this node can apply while its disk hangs or fails, or None if the disk works."""
+        if self.hung_read or self._replica.is_stuck:
             return self._replica.ledger.applied_index
         return self._raft.commit_index if self.disk_hangs else None
 
