@@ -2,6 +2,7 @@
 
 import logging
 import sys
+import threading
 from contextlib import suppress
 from types import SimpleNamespace
 from unittest.mock import call, patch
@@ -14,7 +15,7 @@ from bankd.sql.core.sender import Sender
 from bankd.sql.sqlalchemy.sessions import BlockingDatabase
 from tests.sql.apps import logged, move, on, once
 from tests.sql.steps import killed_at
-from tests.waiting import wait_until
+from tests.waiting import GIVE_UP_S, wait_until
 
 pytestmark = pytest.mark.usefixtures("ledger")
 
@@ -135,7 +136,7 @@ def test_pauses_end_for_a_new_entry_then_for_a_harmless_suspect_and_last_for_the
     clock = SimpleNamespace(monotonic=lambda: len(notes_by_second))
     with patch.object(fatal, "time", clock), pytest.raises(SystemExit):
         app.outbox.run(stop=SimpleNamespace(is_set=lambda: len(notes_by_second) > 20, wait=wait))
-    assert notes_by_second == [[]] * 10 + [["new"]] * 3 + [["harmless", "new"]] * 2
+    assert notes_by_second == [[]] * 11 + [["new"]] * 3 + [["harmless", "new"]] * 2
 
 
 def run_by_a_clock(app, seconds, each_second=lambda now: None):
@@ -206,6 +207,33 @@ def test_purchase_stays_behind_its_top_up_if_no_process_has_ended_in_an_attempt(
     assert (run(app, steps=1), set(app.states().values())) == (True, {"done"})
     ended = [tx_id for (tx_id,) in app.query("SELECT tx_id FROM bankd_outbox ORDER BY ended_ns")]
     assert ended == [*(f"earlier{number}" for number in range(suspects)), "top-up", "sale"]
+
+
+@on("blocking-psycopg2")
+def test_worker_does_not_take_the_attempt_of_a_running_worker_for_a_death(app, caplog):
+    def deliver(session, tx, data):
+        if tx.tx_id == "earlier":
+            is_inside.set()
+            assert may_end.wait(GIVE_UP_S)
+
+    def wait(seconds):
+        waits.append(seconds)
+        may_end.set()
+        wait_until("the attempt has ended", lambda: not attempts(app))
+
+    is_inside, may_end, waits = threading.Event(), threading.Event(), []
+    app.on("done", "deliver", deliver), app.on("done", "sale", lambda *_: None)
+    app.promise("earlier", 1, then="deliver")
+    leave_paid_and_pending(app)
+    app.promise("top-up", move("ann", "cy", 50), then="deliver")
+    app.promise("sale", move("cy", "bob", 50), then="sale")
+
+    def start_second():
+        assert is_inside.wait(GIVE_UP_S)
+        app.outbox.run(stop=SimpleNamespace(is_set=lambda: len(waits) >= 2, wait=wait))
+
+    app.race(lambda: run(app, steps=1), start_second)
+    assert (waits[0], set(app.states().values()), "not come back" in caplog.text) == (fatal.CONFIRM_S, {"done"}, False)
 
 
 @once

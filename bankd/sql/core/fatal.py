@@ -8,8 +8,9 @@ such entry. Before it tries a suspect, it commits an *attempt* to `bankd_checkpo
 No other entry costs a write.
 
 Most suspects are harmless, as after a deploy, so they keep their place: a purchase that overtook its top-up would be
-refused for good. But a worker that finds an attempt knows that a process has ended during it. It pauses that entry, and
-its first step goes over the pending entries in three passes, from the safest to the riskiest:
+refused for good. An attempt may also be that of another worker, which is still running. But if it is still there after
+CONFIRM_S, a process has ended during it. The worker then pauses that entry, and its first step goes over the pending
+entries in three passes, from the safest to the riskiest:
 
 1. The entries whose handler has no suspect.
 2. The other entries that are no suspects.
@@ -20,7 +21,7 @@ Several suspects may mean that a handler is fatal for all its entries, so those 
 
 import time
 from collections import defaultdict
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Collection
 from contextlib import asynccontextmanager, suppress
 from enum import Enum, auto
 from typing import Any, Final
@@ -41,6 +42,7 @@ UNTRIED_PAUSE_S: Final = 13.0  # of a suspect without an attempt
 UNPROVEN_LEAD_S: Final = 4.0
 PAUSE_S_MIN: Final = 15.0  # of one entry; it doubles with each attempt
 PAUSE_S_MAX: Final = 300.0
+CONFIRM_S: Final = 3.0  # how long a starting worker waits for an attempt to end
 _PREFIX: Final = "attempt:"  # begins the name of the row, and the id follows
 
 
@@ -58,18 +60,27 @@ class _Pass(Enum):
 
 @attrs.define(eq=False)
 class Suspects:
-    """The suspects of one worker. Call `read_attempts` first."""
+    """The suspects of one worker. Call `read_attempts` first, until it returns True."""
 
     _current: _Pass = _Pass.OTHER_HANDLERS
     _by_handler: defaultdict[str, dict[str, _Suspect]] = attrs.Factory(lambda: defaultdict(dict))  # and by id
     _with_attempts: set[str] = attrs.Factory(set)  # the handlers in which a process has ended
     _started_s: float = 0.0
+    _first_seen: Collection[str] | None = None  # the ids that had an attempt at the first look
 
-    async def read_attempts(self, sender: Sender[Any]) -> None:
-        """Pause each entry in whose attempt a process has ended. Delete the attempts of entries that have ended."""
+    async def read_attempts(self, sender: Sender[Any]) -> bool:
+        """Pause each entry in whose attempt a process has ended. Delete the attempts of entries that have ended.
+
+        Return False if it is too early to say. The caller must then wait for CONFIRM_S, and call this again.
+        """
         database = sender.entries.database
+        tx_ids = await database.rows_named(_PREFIX)
+        if self._first_seen is None:
+            self._first_seen = set(tx_ids)
+            if tx_ids:
+                return False
         self._started_s = time.monotonic()
-        for tx_id in await database.rows_named(_PREFIX):
+        for tx_id in filter(self._first_seen.__contains__, tx_ids):
             entry = await sender.entries.find(tx_id)
             if entry is None or entry.state != State.PENDING:
                 await _delete_attempt(sender, tx_id)
@@ -82,6 +93,7 @@ class Suspects:
                     "stopped or is still busy, look at the handler %r, which may exit, crash, or run out of memory",
                     tx_id, pause_s, entry.handler,
                 )  # fmt: skip
+        return True
 
     def end_pass(self) -> bool:
         """Note that a pass over all pending entries has ended. Return whether another must follow at once."""

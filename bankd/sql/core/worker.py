@@ -18,7 +18,7 @@ from bankd.sql.core.background import is_permanent, log
 from bankd.sql.core.checking import findings, scan_bank
 from bankd.sql.core.database import BATCH_ROWS, S
 from bankd.sql.core.entries import Entry, State
-from bankd.sql.core.fatal import Suspects
+from bankd.sql.core.fatal import CONFIRM_S, Suspects
 from bankd.sql.core.results import Pending
 from bankd.sql.core.sender import Postponed, Sender
 
@@ -208,7 +208,8 @@ class Worker(Generic[S]):
         sender = self._new_sender()
         sender.guard = partial(self._suspects.guard, sender)
         if not self._has_started:
-            await self._suspects.read_attempts(sender)
+            if not await self._suspects.read_attempts(sender):
+                return CONFIRM_S
             await rights.warn_of_row_security(sender.entries.database)
             self._has_started = True
         unfinished = await flush(sender, self._is_due, on_failure)
