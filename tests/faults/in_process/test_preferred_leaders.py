@@ -1,6 +1,7 @@
 """`raft.preferred_leaders` brings the leadership back, and a listed node in trouble causes few handovers."""
 
 import re
+from functools import partial
 
 import attrs
 import pytest
@@ -9,8 +10,10 @@ import trio
 from bankd.client.core import calls
 from bankd.errors import BankError
 from bankd.simulator.history.records import Moved
+from bankd.storage.replica.history_jobs import HistoryJobs
 from bankd.types import AtLeast
 from tests.faults.in_process.harness.client import open_two
+from tests.faults.in_process.steps import FILE_ROWS, pay, wait_spilled
 
 pytestmark = pytest.mark.faults
 
@@ -110,3 +113,27 @@ async def test_lists_that_contradict_each_other_pass_the_lead_ever_more_rarely(c
     term = await prefer(cluster, client, n1=("n3",))
     assert await term_after_paying(cluster, client, 125) == term + 7  # after 5, 5, 10, 10, 20, 20 and 40 s
     assert re.findall(r"preferred_leader_backoff node=n3 wait_s=(\d+)", caplog.text) == ["10", "20", "40"]
+
+
+@pytest.mark.faults
+@pytest.mark.world(snapshot_every=6, history_file_rows=FILE_ROWS)
+async def test_preferred_node_whose_read_hangs_does_not_get_the_leadership_back(cluster, client, monkeypatch):
+    await prefer(cluster, client)
+    await pay(client, 40)
+    await wait_spilled(cluster, 4 * FILE_ROWS)
+    await cluster.wait_until(lambda: cluster.node("n1").replica.leads)
+    node, hung, read_later = cluster.node("n1"), [], HistoryJobs.read_later
+    jobs = node.snapshot_manager.history
+    with monkeypatch.context() as patch:
+        patch.setattr(
+            HistoryJobs,
+            "read_later",
+            lambda own, read: (hung.append if own is jobs else partial(read_later, own))(read),
+        )
+        assert (await client.bank.try_transfer("a", "b", 1, tx_id="t0", timeout_s=20)).ok
+        term = node.replica.raft.term
+        await trio.sleep(60)
+        assert (node.replica.raft.term, node.replica.leads) == (term, False)
+    for wanted in hung:
+        jobs.read_later(wanted)
+    await cluster.wait_until(lambda: node.replica.leads)

@@ -93,9 +93,14 @@ class Stalls:
         return READ_HANGS if is_waiting and self._row_steps[0] == self._row_steps[-1] else None
 
     @property
+    def cannot_apply(self) -> bool:
+        """Whether a read that the next entry needs hangs, or has failed."""
+        return self.hung_read is not None or self._replica.is_stuck
+
+    @property
     def last_reachable_index(self) -> LogIndex | None:
         """The last entry that this node can apply while its disk hangs or fails, or None if the disk works."""
-        if self.hung_read or self._replica.is_stuck:
+        if self.cannot_apply:
             return self._replica.ledger.applied_index
         return self._raft.commit_index if self.disk_hangs else None
 

@@ -8,7 +8,7 @@ import trio
 from bankd.base.config.settings import RaftSection
 from bankd.core.raft.preference import LeaderPreference
 from bankd.server.node.replica_driver.node import Node
-from bankd.server.node.tasks.resource_watch import members_short_of
+from bankd.server.node.tasks.resource_watch import members_unfit_to_lead
 from bankd.types import NodeId
 
 log = logging.getLogger("bankd.node.preferred_leaders")
@@ -43,6 +43,6 @@ async def keep_preferred_leader(settings: RaftSection, node: Node) -> None:
 
 
 def _unfit_nodes(node: Node) -> set[NodeId]:
-    """Return the nodes that are disconnected, shut down, or lack disk space or memory."""
+    """Return the nodes that are disconnected, shut down, or report that they cannot write."""
     leaving = {peer for peer, link in node.links.items() if not link.connected or link.peer_shuts_down}
-    return leaving | members_short_of(node).keys()
+    return leaving | members_unfit_to_lead(node)

@@ -66,10 +66,10 @@ async def watch_resources(config: Config, environment: Environment, node: Node) 
             else:
                 refusal = refusal_of_writes(node_id, raft.configuration, connected, shortages)
             node.write_gate.set_room(RoomForWrites(refusal, resources.takes_writes, resources.catches_up))
-            candidates = sorted((raft.configuration.voters & connected) - shortages.keys())
+            candidates = sorted((raft.configuration.voters & connected) - members_unfit_to_lead(node))
             now_s = trio.current_time()
             is_due = now_s - last_transfer_s >= TRANSFER_INTERVAL_S
-            cannot_write = bool(resources.short_of) or node.replica.is_stuck or node.stalls.hung_read
+            cannot_write = bool(resources.short_of) or node.stalls.cannot_apply
             if cannot_write and node.replica.leads and candidates and is_due:
                 last_transfer_s = now_s
                 # Go round the candidates in the order of their names, so that each one gets its turn.
@@ -100,6 +100,11 @@ def _log_arguments(resource: Resource) -> tuple[bool, int, int, str]:
 def _add_to_timeline(node: Node, resource: Resource) -> None:
     kind = EventKind.FAILURE if resource.is_low else EventKind.NOTE
     node.timeline.add(kind, f"{node.identity.node_id} {resource.text}")
+
+
+def members_unfit_to_lead(node: Node) -> set[NodeId]:
+    """Return the other nodes that report to lack disk space or memory, or to be unable to read their history."""
+    return {node_id for node_id, member in node.mesh.members.items() if member.claim.short_of}
 
 
 def members_short_of(node: Node) -> dict[NodeId, str]:
