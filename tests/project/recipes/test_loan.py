@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from bankd import open_bank
 from bankd.books import Chart, balance_sheet
-from bankd.errors import InvalidReversal, TransferNotFound
+from bankd.errors import InvalidReversal, TransferNotFound, TransferRefused
 from bankd.types import LegKind
 from tests.markers import for_all
 from tests.project.recipes.history import History, for_seeds
@@ -200,6 +200,34 @@ def test_interest_is_charged_once_if_another_worker_accrues_between_read_and_wri
     loans.lossy.submit = submit_after_the_other
     loans.accrue("8", "ben", day(20))
     assert owed(loans) == debt_after([], max(20, other_day))
+
+
+def run_after_a_refusal(loans, work):
+    def submit(*arguments, **options):
+        try:
+            return loans.bank.submit(*arguments, **options)
+        except TransferRefused:
+            del loans.lossy.submit
+            work()
+            raise
+
+    loans.lossy.submit = submit
+
+
+def test_interest_is_charged_once_if_another_worker_accrues_after_a_closed_month_has_refused(loans):
+    loans.bank.close_period("2027-01")
+    run_after_a_refusal(loans, lambda: loans.accrue("8", "ben", day(20)))
+    loans.accrue("8", "ben", day(20))
+    assert owed(loans) == debt_after([], 20)
+
+
+def test_interest_is_returned_once_if_another_worker_accrues_after_a_frozen_account_has_refused(loans):
+    loans.accrue("8", "ben", day(30))
+    loans.repay("8", "ben", "d1", 1100_00, day(20))
+    loans.bank.update_account("ben", state="frozen")
+    run_after_a_refusal(loans, lambda: loans.accrue("8", "ben", day(31)))
+    loans.accrue("8", "ben", day(31))
+    assert loans.balances("unclaimed") == [debt_after([], 30) - debt_after([], 20)]
 
 
 def test_repayments_and_bounces_of_a_closed_month_are_booked_once(loans):
