@@ -1,29 +1,24 @@
 """Find the totals and subtotals among the rows of a file, by their names and amounts. This module does no I/O.
 
 A spreadsheet saves a total like any other row, so it would open an account with money, or pay one. But a real account
-may have such a name, too. So the result is a `Doubt`, and `doubtful_rows` decides.
+may have such a name, too: Suma is a first name, and Total Fitness a gym. So one sum that fits may be chance, and gets
+only a warning. The result is a `Doubt`, and `doubtful_rows` acts on it.
 
-| the name | is a total if its amount is the sum | with another amount |
-|---|---|---|
-| a word such as `Subtotal` | of two or more rows right above or below it, or of all rows | gets a warning |
-| a label such as `North Total` | of all rows up to the previous or the next total | is an ordinary row |
-
-These sums leave out the other totals. A label needs more evidence, because `Total Fitness` has the same form. So a
-label that is the only total in its file gets a warning, too.
+A row *fits* if it is named by a word such as `Subtotal`, or by a label such as `North Total`, and adds up all rows from
+the previous total, or to the next one. A list of accounts is refused if several rows fit, or if a word's row adds up
+all other rows.
 """
 
 import re
-from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Sequence
-from itertools import accumulate
-from typing import Final, NamedTuple
+from typing import Final
 
 from bankctl.batch.account_file import NewAccount
 from bankctl.batch.layout import IS_TOTAL, TOTAL
 from bankctl.batch.payment import Payment
 from bankctl.batch.source.doubts import Cause, Doubt
 
-ROWS_MIN: Final = 2  # that a total adds up. Two real accounts often have the same amount.
+ROWS_MIN: Final = 2  # that a total adds up to count as evidence. Two real accounts often have the same amount.
 
 _WORD: Final = re.compile(
     rf"(?:{TOTAL.pattern}|(?:sub|grand|sous)[-_ ]?totals?|total (?:général|general|geral|result)|totale complessivo"
@@ -35,80 +30,59 @@ _WORD: Final = re.compile(
 _LABEL: Final = re.compile(rf"{_WORD.pattern} .+|.+ {_WORD.pattern}", re.IGNORECASE)
 
 
-class _Row(NamedTuple):
-    line: int
-    name: str
-    amount: int
-
-
 def totals_among_accounts(
     accounts: Sequence[NewAccount], existing: Callable[[Collection[str]], Collection[str]]
 ) -> list[Doubt]:
     """Return the doubts of the rows that would open an account with money. `existing` says which names exist."""
-    rows = [_Row(row.line, row.account, row.initial_balance) for row in accounts if row.initial_balance]
-    totals, others = _find_totals(rows)
-    # For the sum of all other rows at the end of the file, it is enough that the name begins like a total.
-    if rows and TOTAL.match(rows[-1].name) and rows[-1].amount * 2 == sum(row.amount for row in rows):
-        totals.add(rows[-1])
-    suspects = {row.name for row in totals | others} - {row.account for row in accounts if row.is_exported}
-    new = suspects.difference(existing(suspects)) if suspects else set()
-    return [*_doubts("account", totals, others, new)]
+    rows = [row for row in accounts if row.initial_balance]
+    totals, suspects = _find_totals(rows)
+    # For the sum of all other rows in the file's last row, it is enough that the name begins like a total.
+    is_half = bool(rows) and accounts[-1].initial_balance * 2 == sum(row.initial_balance for row in rows)
+    if is_half and TOTAL.match(accounts[-1].account):
+        totals.add(accounts[-1].account)
+    names = totals | suspects
+    names -= {*existing(names)} if names else set()
+    return [
+        Doubt(row.line, Cause.SUM, f"account: {row.account!r} {IS_TOTAL}")
+        if row.account in totals
+        else _by_name(row.line, row.account)
+        for row in rows
+        if row.account in names and not row.is_exported
+    ]
 
 
 def totals_among_payments(payments: Sequence[Payment]) -> list[Doubt]:
-    """Return the doubts of the payments. Only rows with the same payer add up.
+    """Return the doubts of the payments to an account that is called like a total.
 
-    A label raises no doubt. It is either a real payee, or an account that does not exist, and so cannot be paid.
+    They are only warnings, because somebody has opened that account. payment_file.py refuses a total in the last row.
     """
-    suspects = set(filter(_WORD.fullmatch, {row.target for row in payments}))
-    payers = {row.source for row in payments if row.target in suspects and not row.is_recorded}
-    by_payer: dict[str, list[_Row]] = defaultdict(list)
-    for row in payments:
-        if row.source in payers:
-            by_payer[row.source].append(_Row(row.line, row.target, row.amount))
-    return [doubt for rows in by_payer.values() for doubt in _doubts("to", *_find_totals(rows), suspects)]
+    names = set(filter(_WORD.fullmatch, {row.target for row in payments}))
+    return [_by_name(row.line, row.target) for row in payments if row.target in names and not row.is_recorded]
 
 
-def _doubts(column: str, totals: set[_Row], others: set[_Row], suspects: Collection[str]) -> Iterator[Doubt]:
-    for row in sorted(totals | others):
-        if row.name not in suspects:
-            continue
-        if row in totals:
-            yield Doubt(row.line, Cause.SUM, f"{column}: {row.name!r} {IS_TOTAL}")
-        else:
-            sentence = f"line {row.line}: {row.name!r} may be a total, to judge by its name"
-            yield Doubt(row.line, Cause.TOTAL_NAME, sentence)
+def _by_name(line: int, name: str) -> Doubt:
+    return Doubt(line, Cause.TOTAL_NAME, f"line {line}: {name!r} may be a total, to judge by its name")
 
 
-def _find_totals(rows: Sequence[_Row]) -> tuple[set[_Row], set[_Row]]:
-    """Return the totals, and the other rows that are named by a word for a total. All amounts must be above 0."""
-    named = {row for row in rows if _WORD.fullmatch(row.name)}
-    labelled = {*_labelled_totals(rows, named), *_labelled_totals(rows[::-1], named)}
-    if not named:
-        return (labelled, set()) if len(labelled) > 1 else (set(), labelled)
-    amounts = [row.amount for row in rows if row not in named and row not in labelled]
-    # A run of rows adds up to the difference of two running sums, so each total needs only two lookups.
-    running = list(accumulate(amounts, initial=0))
-    count_by_sum = {total: count for count, total in enumerate(running)}
-    totals = set(labelled)
-    above = 0  # how many of `amounts` precede the row
-    for row in rows:
-        if row in named:
-            ends = (count_by_sum.get(running[above] + sign * row.amount, above) for sign in (-1, 1))
-            is_sum_of_all = row.amount == running[-1] and len(amounts) >= ROWS_MIN
-            if is_sum_of_all or any(abs(end - above) >= ROWS_MIN for end in ends):
-                totals.add(row)
-        elif row not in labelled:
-            above += 1
-    return totals, named - totals
+def _find_totals(rows: Sequence[NewAccount]) -> tuple[set[str], set[str]]:
+    """Return the names of the totals, and those of all rows that may be one. No two rows have the same name."""
+    named = {row.account for row in rows if _WORD.fullmatch(row.account)}
+    fits = [*_fitting(rows), *_fitting(rows[::-1])]
+    fitting = {name for name, _ in fits} if any(count >= ROWS_MIN for _, count in fits) else set()
+    suspects = named | fitting
+    others = [row.initial_balance for row in rows if row.account not in suspects]
+    grand_total = sum(others) if len(others) >= ROWS_MIN else None
+    grand_totals = {row.account for row in rows if row.account in named and row.initial_balance == grand_total}
+    totals = fitting | grand_totals
+    return (totals if len(totals) > 1 else grand_totals), suspects
 
 
-def _labelled_totals(rows: Sequence[_Row], named: set[_Row]) -> Iterator[_Row]:
-    """Yield each row with a label that adds up all rows since the previous total, if these are two or more."""
+def _fitting(rows: Sequence[NewAccount]) -> Iterator[tuple[str, int]]:
+    """Yield the name of each row that adds up all rows since the previous total, and the number of these rows."""
     count = subtotal = 0
     for row in rows:
-        has_sum = row.amount == subtotal and _LABEL.fullmatch(row.name) is not None
-        if has_sum and count >= ROWS_MIN:
-            yield row
-        # The total of a single row is not reported, but must not hide that of the next group.
-        count, subtotal = (0, 0) if has_sum or row in named else (count + 1, subtotal + row.amount)
+        is_named = _WORD.fullmatch(row.account) is not None
+        fits = row.initial_balance == subtotal and (is_named or _LABEL.fullmatch(row.account) is not None)
+        if fits:
+            yield row.account, count
+        count, subtotal = (0, 0) if fits or is_named else (count + 1, subtotal + row.initial_balance)

@@ -3,8 +3,8 @@
 import pytest
 
 from bankd.errors import Exit
-from tests.bankctl.commands.payrolls import CONFIRM, paid, warnings_of
 from tests.bankctl.commands.payrolls import bank as bank
+from tests.bankctl.commands.payrolls import paid, warnings_of
 
 IF_ACCOUNT = "delete this row; if it is an account, import it first, in a file of its own"
 
@@ -38,13 +38,14 @@ def refused_lines(ran):
         ("Total,11;bob,5;eve,6", [2]),
         ("bob,5;Total,11;eve,6", [3]),
         ("bob,5;eve,6;Subtotal,11;fay,1;gus,2;Total,14", [4, 7]),
-        ("bob,5;Sub-total,5;eve,6;fay,0;gus,2;Subtotal:,8;Grand Total,13;hal,1", [7, 8]),
+        ("bob,5;Sub-total,5;eve,6;fay,0;gus,2;Subtotal:,8;Grand Total,13;hal,0", [3, 7, 8]),
         ("bob,5;eve,6;North Total,11;fay,1;gus,2;South Total,3;Grand Total,14", [4, 7, 8]),
-        ("Total Fitness,5;eve,6;Total,11;fay,1", [4]),
+        ("Total Fitness,5;eve,6;Total,11;fay,0", [4]),
+        ("bob,5;North Total,5;eve,1;gus,2;South Total,3", [3, 6]),
         ("Suma,5;eve,6;Total,11", [4]),
         ("bob,5;eve,6;North Total,11;fay,1;gus,2;South Total,3", [4, 7]),
         *[
-            (f"bob,5;eve,6;{word},11;fay,1", [4])
+            (f"bob,5;eve,6;{word},11;fay,0", [4])
             for word in ("Gesamtergebnis", "Zwischensumme", "Sous-total", "Total général", "ИТОГО", "合計")
         ],
     ],
@@ -63,6 +64,7 @@ def test_total_opens_no_account(open_all, bank, rows, lines):
         "bob,5;eve,5;fay,5;Total Fitness,10;gus,5",
         "bob,5;Total Fitness,5;eve,5",
         "bob,0;Total,0",
+        "city-gym,500;total-fitness,500;fees,0",
     ],
 )
 def test_account_with_a_similar_name_or_without_money_opens_silently(open_all, rows):
@@ -76,7 +78,9 @@ def test_total_with_another_amount_opens_with_a_warning(open_all):
     assert (ran.exit, warnings_of(ran)) == (Exit.OK, [f"{said} (its row counts anyway; check that it is an account)"])
 
 
-@pytest.mark.parametrize("rows", ["bob,5;Total,5;eve,5", "bob,5;eve,5;Total Fitness,10;gus,1"])
+@pytest.mark.parametrize(
+    "rows", ["bob,5;Total,5;eve,5", "bob,5;eve,5;Total Fitness,10;gus,1", "bob,2;eve,3;suma,5;gus,1"]
+)
 def test_real_account_may_have_the_amount_of_its_neighbours(open_all, rows):
     ran = open_all(rows)
     assert (ran.exit, "may be a total" in ran.err) == (Exit.OK, True)
@@ -87,20 +91,17 @@ def test_account_called_total_opens_as_the_error_advises(open_all, bank):
     assert [bank.get_balance(name).balance for name in ("eve", "Total")] == [5_00, 5_00]
 
 
-@pytest.mark.parametrize(("rows", "line"), [("ann,5;ben,6;Subtotal,11;ann,1", 4), ("Subtotal,11;ann,5;ben,6;ann,1", 2)])
-def test_subtotal_is_paid_only_with_a_matching_total(pay, bank, rows, line):
-    for flags in ("", "--dry-run", "--expect-total 12.00"):
-        ran = pay(rows, flags)
-        assert (ran.exit, refused_lines(ran), CONFIRM in ran.err, paid(bank)) == (Exit.USAGE, [line], True, [0, 0])
-    ran = pay(rows, "--expect-total 23.00")
-    assert (ran.exit, warnings_of(ran), paid(bank)) == (Exit.OK, [], [6_00, 6_00])
-    assert "4 already paid" in pay(rows).err
+@pytest.mark.parametrize("rows", ["ann,5;ben,5;Subtotal,10;ann,0.01", "ann,5.01;ben,5;Subtotal,5;Subtotal,1"])
+def test_existing_payee_with_such_a_name_is_paid_with_a_warning(pay, bank, rows):
+    assert "warning: line 4: 'Subtotal' may be a total" in pay(rows, "--dry-run").err
+    ran = pay(rows)
+    assert (ran.exit, paid(bank), "may be a total" in ran.err) == (Exit.OK, [5_01, 5_00], True)
+    assert "may be a total" not in pay(rows).err
 
 
-def test_payee_with_such_a_name_and_the_amount_of_its_neighbour_is_paid_with_a_warning(pay, bank):
-    ran = pay("ann,5;Subtotal,5;ben,5")
-    assert (ran.exit, paid(bank)) == (Exit.OK, [5_00, 5_00])
-    assert "warning: line 3: 'Subtotal' may be a total" in ran.err
+def test_matching_total_confirms_the_name_of_a_payee(pay):
+    ran = pay("ann,5;ben,6;Subtotal,11;ann,1", "--expect-total 23.00")
+    assert (ran.exit, warnings_of(ran)) == (Exit.OK, [])
 
 
 def test_payee_whose_name_only_begins_with_total_is_paid_silently(pay, bank):
