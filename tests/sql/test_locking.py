@@ -234,3 +234,13 @@ def test_caller_sleeps_between_its_tries_and_an_async_one_does_not_block(app, mo
     with app.begin("k"):
         pass
     (awaited if isinstance(app, apps.AsyncApp) else blocking).sleep.assert_called_once_with(locking.BACKOFF_S)
+
+
+@on("blocking-psycopg2")
+def test_serialization_failure_is_not_blamed_on_the_handler(app, ledger):
+    collide = "DO $$ BEGIN RAISE EXCEPTION USING ERRCODE = '40001'; END $$"
+    app.on("done", "collides", lambda session, tx, data: session.execute(sa.text(collide)))
+    app.promise("a", then="collides")
+    with pytest.raises(Pending, match="collided with another transaction, so try again") as raised:
+        app.outbox.send("a")
+    assert "dismiss" not in str(raised.value)
