@@ -46,15 +46,16 @@ def send_until_accepted(request: Request) -> bytes:
 
 
 def read_page(after: str, wait_s: int) -> Any:
-    """Return the page of changes after a position. Exit if a restore has gone back to before that position."""
     url = f"{BANK}/v1/changes?{urlencode({'after': after, 'wait_s': wait_s})}"
-    page = json.loads(send_until_accepted(Request(url, headers=AUTHORIZATION)))
+    return json.loads(send_until_accepted(Request(url, headers=AUTHORIZATION)))
+
+
+def exit_if_restored(page: Any) -> None:
     if rollback := page.get("rollback"):  # The receiver has changes that the bank has lost, and that may come again.
         # After a restore from another history, the receiver may also lack earlier changes.
         last = "0" if rollback["may_have_missed"] else rollback["last_position"]
         advice = f"let the receiver undo the changes after {last}, and overwrite {SAVED} with that position"
         sys.exit(f"the bank was restored: {advice}")
-    return page
 
 
 def save(position: str, in_flight: str) -> None:
@@ -72,16 +73,22 @@ def save(position: str, in_flight: str) -> None:
 
 # The receiver has accepted every change up to `position`. It may also have the next one, at the position `in_flight`.
 position, _, in_flight = (SAVED.read_text().strip() if SAVED.exists() else "0").partition(" ")
+read_up_to = position  # This also passes the log entries without a change.
 while True:
-    page = read_page(position, wait_s=1 if in_flight else 30)
+    page = read_page(read_up_to, wait_s=1 if in_flight else 30)
+    if page.get("rollback") and read_up_to != position:  # The restore may have lost only such entries.
+        read_up_to = position
+        continue
+    exit_if_restored(page)
     if in_flight:
         # A restore may have lost only that change. Ask after reading the page, or a restore in between goes unnoticed.
-        read_page(in_flight, wait_s=0)
+        exit_if_restored(read_page(in_flight, wait_s=0))
     for change in page["changes"]:
         save(position, in_flight=change["position"])
         body = json.dumps(change).encode()
         headers = {"Content-Type": "application/json", "Signature-SHA256": hmac.new(SECRET, body, "sha256").hexdigest()}
         send_until_accepted(Request(WEBHOOK, body, headers))
         position, in_flight = change["position"], ""
-    position = page["position"]
-    save(position, in_flight)
+    if page["changes"]:
+        save(position, in_flight)
+    read_up_to = page["position"]

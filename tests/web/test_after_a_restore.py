@@ -20,6 +20,7 @@ from tests import ROOT
 from tests.bankctl.harness import bankctl
 from tests.client.fake_server import FakeServer
 from tests.project.pages import blocks
+from tests.waiting import wait_until
 from tests.web.checked_api import PAYMENT, api_of
 from tests.web.server import serving
 
@@ -143,6 +144,27 @@ def test_the_webhook_repeats_the_change_that_was_in_flight_if_it_has_survived(re
     kill_webhook_during("kept", tmp_path, restored.old_folder)
     with serving(tmp_path, restored.folder) as server, webhook(tmp_path, server) as (_, receive):
         assert [receive(accept=True), receive(accept=True)] == ["kept", "new"]
+
+
+@pytest.mark.tools
+@pytest.mark.processes
+def test_the_webhook_goes_on_if_a_restore_has_lost_only_entries_without_a_change(tmp_path):
+    old, new, backup = (str(tmp_path / name) for name in ("old", "new", "bank.snap"))
+    with open_bank(old, shared=True) as bank:
+        bank.create_account("ann", tx_id="ann")
+        assert bankctl("--data", old, "snapshot", "save", backup).exit is Exit.OK
+        bank.create_account("ann", tx_id="ann")  # a retry
+        [change] = bank.list_changes(after=0).changes
+        with serving(tmp_path, old) as server, webhook(tmp_path, server) as (_, receive):
+            assert receive(accept=True) == "ann"
+            saved = tmp_path / "webhook.position"
+            wait_until("nothing is in flight", lambda: " " not in saved.read_text())
+    assert saved.read_text() == change.position
+    subprocess.run([sys.executable, "-m", "bankd", "restore", backup, new], check=True, capture_output=True)
+    with open_bank(new, shared=True) as bank:
+        bank.create_account("bob")
+        with serving(tmp_path, new) as server, webhook(tmp_path, server) as (_, receive):
+            assert receive(accept=True) == "bob"
 
 
 def test_a_web_server_answers_503_and_asks_for_its_restart():
