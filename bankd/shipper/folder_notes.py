@@ -166,6 +166,10 @@ class FolderNotes(ProcessNotes):
     def has_backup_wait(self) -> bool:
         return self._backup_wait or (wait_note.exists(self._folder) and self._is_awaited_archive())
 
+    def has_waited_elsewhere(self) -> bool:
+        others = [note for stem, note in self._archive_notes().items() if stem != self._stem]
+        return wait_note.exists(self._folder) and any(note.has_shipped for note in others)
+
     def _is_awaited_archive(self) -> bool:
         return wait_note.awaited_archive(self._folder) == self.lock_path.name
 

@@ -28,6 +28,7 @@ from typing import Final
 
 import attrs
 
+from bankd.base.text.shell import shell_word
 from bankd.core.ledger.queries import FirstAccount
 from bankd.errors import ArchiveDamaged, ArchiveForeign, ArchiveUnusable, BankReplaced, NodeError
 from bankd.shipper.comparison import ArchiveComparison, Relation
@@ -195,11 +196,15 @@ class Joiner:
                 "(mount its disk; `bankctl backup run --new-base` would begin a new archive without that disk)"
             )
         # A container's volume is a mount point even if the host has not mounted the disk behind it. The next instance
-        # would restore from the real archive, which lacks all that a new one has confirmed.
-        if self._notes.has_shipped and self._notes.has_backup_wait():
+        # would restore from the real archive, which lacks all that a new one has confirmed. The same happens if a
+        # deploy is rolled back to the archive's previous location.
+        notes = self._notes
+        if notes.has_backup_wait() and (notes.has_shipped or notes.has_waited_elsewhere()):
+            folder = shell_word(notes.site.folder)
             raise ArchiveUnusable(
-                f"the archive in {location} is gone, and a bank with backup_wait begins no new one by itself (check "
-                "that its disk is mounted; if it is lost for good, begin a new one: `bankctl backup run --new-base`)"
+                f"{location} has no archive, and a bank with backup_wait begins no new one by itself (check the "
+                "location, and that its disk is mounted; if you do want a new archive there, stop the bank, and run "
+                f"`bankctl --data {folder} backup run {shell_word(location)} --once --new-base`)"
             )
 
     def _probe_once(self) -> Work[None]:

@@ -119,6 +119,10 @@ class Notes:
         """Return whether the bank answers only with what its archive has. Only a folder can say so."""
         return False
 
+    def has_waited_elsewhere(self) -> bool:
+        """Return whether the bank has `backup_wait` already, and has shipped to another archive. This may block."""
+        return False
+
     def has_no_early_answer(self) -> bool:
         """Return whether the bank has certainly told no client of a write that it has not shipped."""
         return False

@@ -1,6 +1,7 @@
 """`backup_wait=True` in a real embedded bank. tests/shipper/test_wait_histories.py tries the guarantee at random."""
 
 import asyncio
+import shlex
 import shutil
 import threading
 import time
@@ -341,13 +342,25 @@ def test_shipper_of_a_second_archive_confirms_nothing(folder, archive, store, tm
 
 
 @slow
+def test_mode_gets_an_empty_place_only_as_the_error_advises(folder, archive, tmp_path):
+    waiting(folder, archive).close()
+    with pytest.raises(ArchiveUnusable, match="begins no new one by itself") as refused:  # as after a rollback
+        waiting(folder, tmp_path / "second")
+    assert bankctl(*shlex.split(str(refused.value).split("`")[1])[1:]).exit == 0
+    with waiting(folder, tmp_path / "second") as bank:
+        assert pay(bank) == ends(str(tmp_path / "second"))[-1]
+
+
+@slow
 def test_mode_gets_another_archive_only_when_no_process_ships_to_the_first(folder, archive, tmp_path):
+    with open_bank(folder, backup=tmp_path / "second") as bank:
+        bank.backup.wait(GIVE_UP_S)
     with waiting(folder, archive, shared=True) as bank:
         with pytest.raises(DataDirLocked, match="ships to another archive"):
             waiting(folder, tmp_path / "second", shared=True)
         assert [pay(bank)] == ends(archive)
     with waiting(folder, tmp_path / "second") as bank:
-        assert [pay(bank)] == ends(str(tmp_path / "second"))
+        assert pay(bank) == ends(str(tmp_path / "second"))[-1]  # in a new timeline, after the writes that it missed
 
 
 @slow
@@ -357,6 +370,8 @@ def test_new_archive_must_confirm_what_the_old_one_had(folder, archive, store, t
             raise ArchiveUnreachable("the store is down")
 
     monkeypatch.setattr(backup, "OPEN_BASE_S", 0.2)
+    with open_bank(folder, backup=tmp_path / "second") as bank:  # This archive lacks the next payment.
+        bank.backup.wait(GIVE_UP_S)
     with open_bank(folder, shared=True):
         with waiting(folder, archive, shared=True) as bank:
             pay(bank)
