@@ -175,7 +175,7 @@ class Joiner:
     def _begin_archive(self, first_account: FirstAccount | None) -> Work[None]:
         location = self._catalog.store.location
         if not self._must_repair:
-            yield from io_step(self._require_no_missing_archive)
+            yield from self._require_no_missing_archive()
         yield from probe(self._catalog)
         self._is_probed = True
         if first_account is None:
@@ -186,11 +186,11 @@ class Joiner:
         elif self._notes.has_shipped:
             self._warn(f"the archive in {location} is gone, so a new one begins, without the earlier moments")
 
-    def _require_no_missing_archive(self) -> None:
-        """Refuse to begin an archive if the old one may only be out of sight. This may block."""
+    def _require_no_missing_archive(self) -> Work[None]:
+        """Refuse to begin an archive if the old one may only be out of sight."""
         location = self._catalog.store.location
         # A new archive below an empty mount point would pass every check, and be lost with the bank's own disk.
-        if mount := self._notes.missing_mount():
+        if mount := (yield from io_step(self._notes.missing_mount)):
             raise ArchiveUnusable(
                 f"the archive in {location} is gone, because nothing is mounted at {mount} "
                 "(mount its disk; `bankctl backup run --new-base` would begin a new archive without that disk)"
@@ -199,7 +199,7 @@ class Joiner:
         # would restore from the real archive, which lacks all that a new one has confirmed. The same happens if a
         # deploy is rolled back to the archive's previous location.
         notes = self._notes
-        if notes.has_backup_wait() and (notes.has_shipped or notes.has_waited_elsewhere()):
+        if notes.has_backup_wait() and (notes.has_shipped or (yield from io_step(notes.has_waited_elsewhere))):
             folder = shell_word(notes.site.folder)
             raise ArchiveUnusable(
                 f"{location} has no archive, and a bank with backup_wait begins no new one by itself (check the "
