@@ -163,3 +163,38 @@ def test_a_correct_ledger_has_nothing_open(layout, environ, tmp_path, monkeypatc
     ]
     assert re.findall(r"left out: \d+ \(lines? ([\d, ]+):", ran.err) == left_out
     assert "no effect" not in ran.err
+
+
+@pytest.fixture
+def compare(environ, tmp_path, monkeypatch):
+    def compare(name, content, *flags):
+        (tmp_path / name).write_text(content, encoding="utf-8")
+        return bankctl(*in_manual(name), *flags, environ=environ)
+
+    monkeypatch.chdir(tmp_path)
+    return compare
+
+
+def test_items_of_a_cart_are_no_payments(compare):
+    item = '"11/03/2026","10:00:00","CET","Ben","Shopping Cart Item","Completed","EUR","45.50","","","PAY2","","",""\n'
+    ran = compare("paypal.csv", PAYPAL + item)
+    assert (ran.exit, "items of a shopping cart are left out: 1 (line 7" in ran.err) == (Exit.OK, True)
+
+
+@pytest.mark.parametrize("label", ["", "Total"])
+@pytest.mark.parametrize(("fee", "is_total"), [("-3.40", True), ("-3.00", False)])
+def test_sum_below_the_fees_is_no_fee(compare, label, fee, is_total):
+    ran = compare("paypal.csv", f"{PAYPAL}{label},,,,,,,,{fee},,,,,\n")
+    assert (ran.exit is Exit.OK, "line 7 is the sum of the other rows' fees" in ran.err) == (is_total, is_total)
+
+
+@pytest.mark.parametrize("flags", [(), ("--skip-other-currencies",)])
+def test_sale_that_is_settled_in_another_currency_is_named(compare, flags):
+    assert "two currencies" not in compare("adyen.csv", ADYEN, *flags).err
+    converted = ADYEN.replace("45.50,1,EUR", "45.50,1.1,USD")
+    assert "there are two currencies in line 3," in compare("adyen.csv", converted, *flags).err
+
+
+def test_payout_in_another_currency_is_not_taken_for_the_accounts(compare):
+    ran = compare("adyen.csv", ADYEN.replace("OUT1,EUR,,,,EUR", "OUT1,,,,,USD"))
+    assert (ran.exit, "currency: USD is not the account's currency" in ran.err) == (Exit.USAGE, True)

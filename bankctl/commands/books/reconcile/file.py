@@ -33,7 +33,15 @@ from bankctl.commands.books.reconcile.notices import (
     line_list,
     may_be_total,
 )
-from bankctl.commands.books.reconcile.rows import MONEY, CsvRows, JsonRows, NamedCells, Row, is_placeholder
+from bankctl.commands.books.reconcile.rows import (
+    MONEY,
+    SECOND_CURRENCY,
+    CsvRows,
+    JsonRows,
+    NamedCells,
+    Row,
+    is_placeholder,
+)
 from bankctl.commands.books.reconcile.signs import (
     DEBIT,
     Entry,
@@ -142,6 +150,7 @@ class FileReader:
         # Step 4: remove the totals, and add the fees. A total cannot be checked if rows in other currencies were
         # skipped. Nor can it if the signs come from a direction column, because the total may then be unsigned.
         total_may_be_unsigned = is_unsigned and has_directions
+        entries = self._without_total_of_fees(entries)
         entries = self._without_totals(entries, is_checked=not skipped and not total_may_be_unsigned)
         self.warnings += [*self._left_out.warnings(), *dict.fromkeys(rows.warnings)]
         self.warnings += self._column_warnings(rows, source)
@@ -194,6 +203,7 @@ class FileReader:
         entries: list[Entry] = []
         faults: list[Fault] = []
         short: list[int] = []  # the lines with fewer cells than the header
+        converted: list[int] = []  # the lines with two currencies
         skipped = 0
         first_without_amount: Row | None = None  # the first row that has no amount, and is not a line of prose
         for row in rows:
@@ -206,6 +216,7 @@ class FileReader:
             elif problem := source.cell_faults.get(row.line) or row.misfit:
                 faults.append(Fault(row.line, problem))
             else:
+                converted += [row.line] if SECOND_CURRENCY in row.cells else []
                 try:
                     if self._is_skipped(row):
                         skipped += 1
@@ -225,6 +236,11 @@ class FileReader:
             raise BatchInvalid(faults)
         if skipped:
             self.warnings.append(f"rows in other currencies than {self.currency.code} are left out: {skipped}")
+        if converted:
+            self.warnings.append(
+                f"there are two currencies in {line_list(converted)}, but all amounts and fees of a row are taken to "
+                "be in the first (do not book this result: compare only the columns that have one currency)"
+            )
         if short:
             self.warnings.append(f"cells are missing in {line_list(short)}, and are taken to be the last ones")
         return entries, skipped
@@ -331,6 +347,18 @@ class FileReader:
         if len(direction_columns(rows)) > columns_read:
             advice = "if it is the direction of the fees, add --column HEADING=fee_direction"
             self.warnings.append(f"all fees count as charged, but an unread column says debit or credit ({advice})")
+
+    def _without_total_of_fees(self, entries: list[Entry]) -> list[Entry]:
+        """Return the entries without a last row that only adds up the fees of two or more others."""
+        if not entries or not (entries[-1].is_only_fee and entries[-1].may_be_total):
+            return entries
+        *others, last = entries
+        charged = [entry.fees for entry in others if any(entry.fees)]
+        sums = map(sum, zip(*charged, strict=True))
+        if len(charged) < 2 or any(fee not in (0, total) for fee, total in zip(last.fees, sums, strict=True)):
+            return entries
+        self.warnings.append(f"line {last.line} is the sum of the other rows' fees, and is left out as their total")
+        return others
 
     def _without_totals(self, entries: list[Entry], *, is_checked: bool) -> list[Entry]:
         """Return the entries without the total rows.

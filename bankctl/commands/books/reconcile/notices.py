@@ -81,6 +81,7 @@ _UNTIL: Final = re.compile(r" ?– ?| (?:-|to|bis) |-(?=\d\d?[./]\d\d?[./]\d{4})
 # An amount such as 1,250.00: digits, any groups of thousands, and one or two decimals. The lookarounds reject a piece
 # of a longer number or of a date, such as the 30.11 in 30.11.2026.
 _FIGURE: Final = re.compile(r"(?<![\d.,])\d+(?:[.,']\d{3})*[.,]\d\d?(?![.,]?\d)")
+_CART_ITEM: Final = ("Shopping Cart Item", "Warenkorbartikel")
 
 
 class Reason(StrEnum):
@@ -90,6 +91,7 @@ class Reason(StrEnum):
     BALANCE = "balances"
     NO_AMOUNT = "rows without an amount"
     MEMO = "rows with the direction Memo"  # PayPal's mark for rows that do not change the balance
+    CART = "items of a shopping cart"  # PayPal lists them below their payment, with no direction.
     TOTAL = "totals"
 
 
@@ -110,6 +112,8 @@ class Notices:
             return Reason.BALANCE
         if "direction" in row.cells and tidy(str(row.cells["direction"])).casefold() == "memo":
             return Reason.MEMO
+        if "direction" not in row.cells and any(kind in row.written for kind in _CART_ITEM):
+            return Reason.CART
         money = [row.cells[name] for name in self.amounts if name in row.cells]
         if any(map(self._is_number, money)):
             return None

@@ -41,6 +41,7 @@ from bankctl.commands.books.reconcile.signs import side_of
 from bankd.base.text.tidy import tidy, to_key
 
 MONEY: Final = ("amount", "debit", "credit")
+SECOND_CURRENCY: Final = "second currency"  # in `Row.cells`, if --column names two currency columns that differ
 TITLE_CHARS_MAX: Final = 100_000
 REMEMBERED_KEYS: Final = 64  # The objects of a JSON file have few different sets of keys.
 
@@ -99,6 +100,9 @@ class Columns:
             else:
                 self._others.append((name, positions[key]))
             seen[name] += 1
+        self._named_currencies = [
+            positions[key] for key in naming.renamed if key in positions and naming.key(key) == "currency"
+        ]
         self.money_headings = [
             headings[position] for key, position in positions.items() if naming.key(key) in layout.amounts
         ]
@@ -113,6 +117,9 @@ class Columns:
         row = {
             name: cells[position] for name, position in reversed(self._others) if self._has_value(name, cells[position])
         }
+        for position in self._named_currencies[1:]:
+            if is_filled(cells[position]) and cells[position] != row["currency"]:
+                row[SECOND_CURRENCY] = cells[position]
         for choice in self._money.values():
             money = {name: cells[at] for name, at in choice.items() if self._has_value(name, cells[at])}
             if money:
