@@ -80,6 +80,11 @@ public final class Pay {
             System.err.println("usage: Pay ADDRESS FROM TO AMOUNT ID. The amount is a whole number");
             System.exit(2);
         }
+        // Java puts U+FFFD in place of bytes that the locale cannot decode. A run with another locale would send another id, and pay again.
+        if (String.join("", arguments).indexOf('\uFFFD') >= 0) {
+            System.err.println("usage: this locale cannot decode an argument. Set LC_ALL=C.UTF-8");
+            System.exit(2);
+        }
         TransferRequest bill = TransferRequest.newBuilder()
                 .setFrom(AccountId.newBuilder().setId(arguments[1]))
                 .setTo(AccountId.newBuilder().setId(arguments[2]))

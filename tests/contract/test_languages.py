@@ -137,6 +137,18 @@ def pay(program, address, *bill, exit_code=0):
 
 @pytest.mark.nightly
 @pytest.mark.tools
+def test_program_pays_once_whatever_its_locale(program, bank, gateway_address, name):
+    source, target = f"{name}-a", f"{name}-b"
+    bank.create(source, 100)
+    bank.create(target)
+    bill = [gateway_address, source, target, "30", f"{name}-März"]
+    subprocess.run(["env", "LC_ALL=C", *program, *bill], cwd=ROOT, capture_output=True, timeout=RUN_SECONDS_MAX)
+    assert pay(["env", "LC_ALL=C.UTF-8", *program], *bill) == "paid\n"
+    assert bank.balance(target).balance == 30
+
+
+@pytest.mark.nightly
+@pytest.mark.tools
 def test_program_pays_once_though_it_is_run_twice(program, bank, gateway_address, name):
     source, target = f"{name}-a", f"{name}-b"
     bank.create(source, 100)
