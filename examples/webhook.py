@@ -39,7 +39,11 @@ def send_until_accepted(request: Request) -> bytes:
             with build_opener(NoRedirects).open(request, timeout=90) as answer:
                 if 200 <= answer.status < 300:
                     return bytes(answer.read())
-                print(request.full_url, answer.status, answer.read(500), file=sys.stderr)
+                problem = answer.read(2000)
+                if request.data is None and b'"POSITION_UNKNOWN"' in problem:
+                    advice = f"let the receiver undo all changes, and delete {SAVED}"
+                    sys.exit(f"this is another bank, or it was restored again (if that is intended, {advice})")
+                print(request.full_url, answer.status, problem[:500], file=sys.stderr)
         except (OSError, HTTPException) as error:
             print(request.full_url, error, file=sys.stderr)
         time.sleep(wait_s := min(wait_s * 2, 60))

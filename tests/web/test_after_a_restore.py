@@ -91,6 +91,16 @@ def test_the_example_of_a_webhook_stops_and_keeps_its_position(restored, tmp_pat
     assert f"undo the changes after {restored.kept}" in ran.stderr
 
 
+@pytest.mark.tools
+@pytest.mark.processes
+def test_the_webhook_stops_at_a_position_of_another_bank(restored, tmp_path):
+    with open_bank(tmp_path / "other", shared=True) as other:
+        other.create_account("zoe")
+        (tmp_path / "webhook.position").write_text(other.list_changes(after=0).position)
+    with serving(tmp_path, restored.old_folder) as server, webhook(tmp_path, server) as (program, _):
+        assert "this is another bank, or it was restored again" in program.communicate(timeout=30)[1]
+
+
 @contextmanager
 def webhook(folder, server):
     """Run the example. Yield its process, and a function that takes its next change and accepts it or not."""

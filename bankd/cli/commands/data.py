@@ -246,8 +246,9 @@ backup, give them different names.
 Its log begins at the next multiple of 1,000,000,000,000, after every position
 of the old cluster. If you restore the same backup a second time, that log
 begins at the same index again. Watches that followed the first restored
-cluster would miss changes, so continue them with --after and the index that
-this command prints.""",
+cluster would miss changes, and report no loss. So undo all that they have
+handled after the index that this command prints, and continue them with --after
+and that index.""",
 )
 
 
