@@ -37,7 +37,7 @@ def create_app(
       bank: a URL such as "bank://h1:7401/main", a folder, which is shared as with `shared=True`, or ":memory:".
       anonymous: "read" or "write": what everyone may do if the bank needs no token, as with an embedded bank. By
         default a bank that needs no token is refused. For an embedded bank this function raises, and for a URL each
-        request fails.
+        request fails. The `dependencies` of an application do not protect one that is mounted in it: use a middleware.
       allowed_hosts: the names under which the application is reached, besides IP addresses and localhost. "*" allows
         every name.
       chart: a chart of accounts, or its file. The balance sheet and the income statement need it.

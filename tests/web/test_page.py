@@ -115,13 +115,14 @@ def test_the_encoded_key_names_the_id_that_the_page_shows(tmp_path):
         assert http.post("/v1/transactions", json=body, headers={"Idempotency-Key": key}).json()["tx_id"] == tx_id
 
 
-def test_the_mounted_application_answers(tmp_path, monkeypatch):
+def test_the_mounted_application_answers_only_those_who_are_signed_in(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     open_bank("my-bank").close()
-    names = {}
+    names = {"is_signed_in": lambda request: "x-staff" in request.headers}
     exec(python_with("app.mount"), names)
     with TestClient(names["app"], "http://shop.example") as http:
-        assert http.get("/bank/v1/accounts").json()["accounts"] == []
+        assert [http.get(path).status_code for path in ("/bank/", "/bank/v1/accounts")] == [401, 401]
+        assert http.get("/bank/v1/accounts", headers={"X-Staff": "1"}).json()["accounts"] == []
         http.portal.call(names["app"].routes[-1].app.state.clients.aclose)
 
 
