@@ -352,6 +352,17 @@ def test_mode_gets_an_empty_place_only_as_the_error_advises(folder, archive, tmp
 
 
 @slow
+def test_mode_may_begin_with_a_new_archive_whose_store_is_down(folder, archive, store, tmp_path, monkeypatch):
+    with opened(folder, archive) as bank:
+        bank.backup.wait(GIVE_UP_S)
+    store.is_down = True
+    monkeypatch.setattr(backup, "OPEN_S", SHORT_S)
+    with waiting(folder, tmp_path / "second") as bank:
+        store.is_down = False
+        assert [pay(bank)] == ends(str(tmp_path / "second"))
+
+
+@slow
 def test_mode_gets_another_archive_only_when_no_process_ships_to_the_first(folder, archive, tmp_path):
     with open_bank(folder, backup=tmp_path / "second") as bank:
         bank.backup.wait(GIVE_UP_S)
