@@ -237,8 +237,9 @@ def test_caller_sleeps_between_its_tries_and_an_async_one_does_not_block(app, mo
 
 
 @on("blocking-psycopg2")
-def test_serialization_failure_is_not_blamed_on_the_handler(app, ledger):
-    collide = "DO $$ BEGIN RAISE EXCEPTION USING ERRCODE = '40001'; END $$"
+@pytest.mark.parametrize("code", ["40001", "40P01"], ids=["serialization failure", "deadlock"])
+def test_collision_is_not_blamed_on_the_handler(app, ledger, code):
+    collide = f"DO $$ BEGIN RAISE EXCEPTION USING ERRCODE = '{code}'; END $$"
     app.on("done", "collides", lambda session, tx, data: session.execute(sa.text(collide)))
     app.promise("a", then="collides")
     with pytest.raises(Pending, match="collided with another transaction, so try again") as raised:
