@@ -181,6 +181,11 @@ def test_items_of_a_cart_are_no_payments(compare):
     assert (ran.exit, "items of a shopping cart are left out: 1 (line 7" in ran.err) == (Exit.OK, True)
 
 
+def test_payment_may_be_described_as_an_item_of_a_cart(compare):
+    ran = compare("stripe.csv", STRIPE.replace("STRIPE PAYOUT", "Shopping Cart Item"))
+    assert (ran.exit, "left out" in ran.err) == (Exit.OK, False)
+
+
 @pytest.mark.parametrize("label", ["", "Total"])
 @pytest.mark.parametrize(("fee", "is_total"), [("-3.40", True), ("-3.00", False)])
 def test_sum_below_the_fees_is_no_fee(compare, label, fee, is_total):
