@@ -5,8 +5,8 @@ may have such a name, too: Suma is a first name, and Total Fitness a gym. So one
 only a warning. The result is a `Doubt`, and `doubtful_rows` acts on it.
 
 A row *fits* if it is named by a word such as `Subtotal`, or by a label such as `North Total`, and adds up all rows from
-the previous total, or to the next one. A list of accounts is refused if several rows fit, or if a word's row adds up
-all other rows.
+the previous total, or to the next one. A list of accounts is refused if several rows fit, or if its last row begins
+like a total and adds up all others. A single row elsewhere cannot be refused, because 0.11.0 opened such accounts.
 """
 
 import re
@@ -74,7 +74,7 @@ def _find_totals(rows: Sequence[NewAccount]) -> tuple[set[str], set[str]]:
     grand_total = sum(others) if len(others) >= ROWS_MIN else None
     grand_totals = {row.account for row in rows if row.account in named and row.initial_balance == grand_total}
     totals = fitting | grand_totals
-    return (totals if len(totals) > 1 else grand_totals), suspects
+    return (totals if len(totals) > 1 else set()), suspects
 
 
 def _fitting(rows: Sequence[NewAccount]) -> Iterator[tuple[str, int]]:

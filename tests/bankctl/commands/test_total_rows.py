@@ -35,17 +35,16 @@ def refused_lines(ran):
     [
         ("bob,5;eve,6;Total,11", [4]),
         ("bob,5;eve,6;Total in May,11", [4]),
-        ("Total,11;bob,5;eve,6", [2]),
-        ("bob,5;Total,11;eve,6", [3]),
+        ("bob,5;eve,6;Grand Total,11", [4]),
         ("bob,5;eve,6;Subtotal,11;fay,1;gus,2;Total,14", [4, 7]),
         ("bob,5;Sub-total,5;eve,6;fay,0;gus,2;Subtotal:,8;Grand Total,13;hal,0", [3, 7, 8]),
         ("bob,5;eve,6;North Total,11;fay,1;gus,2;South Total,3;Grand Total,14", [4, 7, 8]),
-        ("Total Fitness,5;eve,6;Total,11;fay,0", [4]),
+        ("Total Fitness,5;eve,6;Total,11", [4]),
         ("bob,5;North Total,5;eve,1;gus,2;South Total,3", [3, 6]),
         ("Suma,5;eve,6;Total,11", [4]),
         ("bob,5;eve,6;North Total,11;fay,1;gus,2;South Total,3", [4, 7]),
         *[
-            (f"bob,5;eve,6;{word},11;fay,0", [4])
+            (f"bob,5;eve,6;{word},11;fay,1;gus,2;{word}:,3", [4, 7])
             for word in ("Gesamtergebnis", "Zwischensumme", "Sous-total", "Total général", "ИТОГО", "合計")
         ],
     ],
@@ -84,6 +83,21 @@ def test_total_with_another_amount_opens_with_a_warning(open_all):
 def test_real_account_may_have_the_amount_of_its_neighbours(open_all, rows):
     ran = open_all(rows)
     assert (ran.exit, "may be a total" in ran.err) == (Exit.OK, True)
+
+
+@pytest.mark.parametrize(
+    ("rows", "name"),
+    [
+        ("Total,11;bob,5;eve,6", "Total"),
+        ("bob,5;Total,11;eve,6", "Total"),
+        ("bob,5;eve,6;Total,11;fay,0", "Total"),
+        ("bob,5;eve,6;Ergebnis,11", "Ergebnis"),
+    ],
+)
+def test_real_account_with_the_sum_of_all_others_opens_as_in_0_11_0_but_with_a_warning(open_all, bank, rows, name):
+    ran = open_all(rows)
+    assert (ran.exit, f"{name!r} may be a total" in ran.err) == (Exit.OK, True)
+    assert bank.get_balance(name).balance == 11_00
 
 
 def test_account_called_total_opens_as_the_error_advises(open_all, bank):
