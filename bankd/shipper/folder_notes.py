@@ -80,8 +80,6 @@ class FolderNotes(ProcessNotes):
         self.run_path = self.lock_path.with_suffix(".run")
         self._folder = folder
         self._stem = self._find_stem()
-        # Look now, because opening may move the mode to this archive before the store has responded.
-        self._was_waiting_elsewhere = wait_note.exists(folder) and not self._is_awaited_archive()
         # The hint files stay open. If another folder is moved to this path, our hints must not be written into it.
         self._hints: dict[str, BinaryIO] = {}
         # A restore from a backup file leaves the note RESTORE_TIME. The restored bank is allowed to lack the writes
@@ -170,7 +168,7 @@ class FolderNotes(ProcessNotes):
 
     def has_waited_elsewhere(self) -> bool:
         others = [note for stem, note in self._archive_notes().items() if stem != self._stem]
-        return self._was_waiting_elsewhere and any(note.has_shipped for note in others)
+        return wait_note.has_waited_elsewhere(self.lock_path) and any(note.has_shipped for note in others)
 
     def _is_awaited_archive(self) -> bool:
         return wait_note.awaited_archive(self._folder) == self.lock_path.name

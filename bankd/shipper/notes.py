@@ -120,7 +120,7 @@ class Notes:
         return False
 
     def has_waited_elsewhere(self) -> bool:
-        """Return whether the bank waited for another archive until now, and has shipped to one. This may block."""
+        """Return whether the bank has waited for another archive before, and has shipped to one. This may block."""
         return False
 
     def has_no_early_answer(self) -> bool:

@@ -352,6 +352,22 @@ def test_mode_gets_an_empty_place_only_as_the_error_advises(folder, archive, tmp
 
 
 @slow
+def test_empty_place_is_refused_even_after_an_opening_while_its_store_was_down(
+    folder, archive, store, tmp_path, monkeypatch
+):
+    waiting(folder, archive).close()
+    store.is_down = True
+    with monkeypatch.context() as patched:
+        patched.setattr(backup, "OPEN_S", SHORT_S)
+        waiting(folder, tmp_path / "second").close()
+    store.is_down = False
+    with pytest.raises(ArchiveUnusable, match="begins no new one by itself"):
+        waiting(folder, tmp_path / "second")
+    with waiting(folder, archive) as bank:
+        assert pay(bank) == ends(archive)[-1]
+
+
+@slow
 def test_mode_may_begin_with_a_new_archive_whose_store_is_down(folder, archive, store, tmp_path, monkeypatch):
     with opened(folder, archive) as bank:
         bank.backup.wait(GIVE_UP_S)
@@ -447,11 +463,11 @@ def test_slow_first_check_of_the_archive_is_not_taken_for_a_missing_shipper(fold
 
 
 def test_of_two_processes_that_race_with_different_archives_the_later_gives_up(tmp_path):
-    def open_first_meanwhile(path):
+    def open_first_meanwhile(path, content):
         with patch.object(wait_note, "_create", create):
             lock_file(lock.fileno())
             wait_note.create(tmp_path / "SHIPPER-1")
-        create(path)
+        create(path, content)
 
     create = wait_note._create
     with (

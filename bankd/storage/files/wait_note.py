@@ -9,9 +9,10 @@ is so, and otherwise 0 or nothing. An older release ignores the file, and answer
 so the next start finds a number that is too old. The content is never synced, because an old number errs on the safe
 side, too.
 
-A second, empty file beside an archive's notes says that the mode waits for that archive. A folder can ship to several,
-and only the shippers of this one may confirm writes. Ending the mode leaves that file, because the mode can stay on for
-a process that has passed True.
+A second file beside an archive's notes says that the mode waits for that archive. A folder can ship to several, and
+only the shippers of this one may confirm writes. Ending the mode leaves that file, because the mode can stay on for a
+process that has passed True. It is empty, unless the mode has moved there from another archive. That fact must outlast
+the process, because a bank can open, and so move the mode, before its store has shown that the new place is empty.
 """
 
 import os
@@ -20,13 +21,14 @@ from pathlib import Path
 from typing import Final
 
 from bankd.base.system.file_errors import unwritable
-from bankd.base.system.os_files import sync_directory
+from bankd.base.system.os_files import sync_directory, sync_file
 from bankd.errors import DataDirLocked
 from bankd.storage.files.file_names import WAIT
 from bankd.storage.files.shipper_files import is_locked, open_shipper_file, shipper_files
 
 DIGITS: Final = 20  # Each number has the same length, so that it overwrites the previous one.
 _SUFFIX: Final = ".wait"
+_MOVED: Final = b"moved\n"
 
 
 def exists(folder: Path) -> bool:
@@ -42,7 +44,7 @@ def create(lock_path: Path) -> None:
     own = lock_path.with_suffix(_SUFFIX)
     if _archive_files(own.parent) != [own]:
         _refuse_running_rivals(own)  # Look first, so that an ordinary refusal changes no file.
-        _create(own)
+        _create(own, _MOVED if exists(own.parent) else b"")
         try:
             for rival in _refuse_running_rivals(own):
                 write_clean_start(own.parent, 0)  # The new archive may lack what the old one has confirmed.
@@ -62,6 +64,17 @@ def awaited_archive(folder: Path) -> str | None:
     """Return the `lock_name` of the archive that the mode waits for, if it is on. None means that none may confirm."""
     files = _archive_files(folder)
     return files[0].stem if len(files) == 1 else None
+
+
+def has_waited_elsewhere(lock_path: Path) -> bool:
+    """Return whether the mode is on, and began with another archive than the one with this lock file."""
+    if not exists(lock_path.parent):
+        return False
+    # `create` marks the move before it deletes the other archive's file, so look in the opposite order.
+    if awaited_archive(lock_path.parent) == lock_path.name:
+        with suppress(OSError):
+            return lock_path.with_suffix(_SUFFIX).stat().st_size > 0
+    return True
 
 
 def lacks_shipper(folder: Path) -> bool:
@@ -88,9 +101,12 @@ def _refuse_running_rivals(own: Path) -> list[Path]:
     return rivals
 
 
-def _create(path: Path) -> None:
+def _create(path: Path, content: bytes = b"") -> None:
     try:
-        open_shipper_file(path).close()
+        with open_shipper_file(path, os.O_RDWR if content else os.O_RDONLY) as file:
+            if content:
+                os.write(file.fileno(), content)
+                sync_file(file.fileno())
         sync_directory(path.parent)
     except OSError as error:
         raise unwritable(path, error) from error
