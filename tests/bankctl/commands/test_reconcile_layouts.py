@@ -186,6 +186,12 @@ def test_payment_may_be_described_as_an_item_of_a_cart(compare):
     assert (ran.exit, "left out" in ran.err) == (Exit.OK, False)
 
 
+def test_ignored_direction_does_not_make_a_payment_an_item_of_a_cart(compare):
+    file = STRIPE.replace("STRIPE PAYOUT", "Shopping Cart Item").replace("reporting_category", "direction")
+    ran = compare("stripe.csv", file, "--ignore", "direction")
+    assert (ran.exit, "left out" in ran.err) == (Exit.OK, False)
+
+
 @pytest.mark.parametrize("label", ["", "Total"])
 @pytest.mark.parametrize(("fee", "is_total"), [("-3.40", True), ("-3.00", False)])
 def test_sum_below_the_fees_is_no_fee(compare, label, fee, is_total):

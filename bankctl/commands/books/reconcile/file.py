@@ -132,7 +132,8 @@ class FileReader:
             self.warnings.append(f"quotes inside a cell are not doubled in {line_list(lines)}, and are read as text")
 
         # Step 2: parse the rows, and leave out the notices.
-        notices = Notices((*MONEY, *self.fees.columns), self.currency.code, self.booked, "direction" in rows.names)
+        reads_directions = "direction" in rows.names and "direction" not in source.naming.ignored
+        notices = Notices((*MONEY, *self.fees.columns), self.currency.code, self.booked, reads_directions)
         amounts = Amounts(lambda: self._amount_texts(rows, notices), stated=source.mark, compared_in=self.currency)
         evidence = attrs.evolve(self.evidence, figure_of=lambda cell: self._figure_or_none(cell, source, amounts))
         entries, skipped = self._entries(rows, source, notices, amounts)
