@@ -5,8 +5,9 @@ may have such a name, too: Suma is a first name, and Total Fitness a gym. So one
 only a warning. The result is a `Doubt`, and `doubtful_rows` acts on it.
 
 A row *fits* if it is named by a word such as `Subtotal`, or by a label such as `North Total`, and adds up all rows from
-the previous total, or to the next one. A list of accounts is refused if several rows fit, or if its last row begins
-like a total and adds up all others. A single row elsewhere cannot be refused, because 0.11.0 opened such accounts.
+the previous total, or to the next one. A word's row is a *grand total* if it adds up all groups. A list of accounts
+is refused if it has two such sums, each of several rows, or if its last row begins like a total and adds up all others.
+No other single sum can be refused, because 0.11.0 opened such accounts.
 """
 
 import re
@@ -36,7 +37,6 @@ def totals_among_accounts(
     """Return the doubts of the rows that would open an account with money. `existing` says which names exist."""
     rows = [row for row in accounts if row.initial_balance]
     totals, suspects = _find_totals(rows)
-    # For the sum of all other rows in the file's last row, it is enough that the name begins like a total.
     is_half = bool(rows) and accounts[-1].initial_balance * 2 == sum(row.initial_balance for row in rows)
     if is_half and TOTAL.match(accounts[-1].account):
         totals.add(accounts[-1].account)
@@ -68,13 +68,13 @@ def _find_totals(rows: Sequence[NewAccount]) -> tuple[set[str], set[str]]:
     """Return the names of the totals, and those of all rows that may be one. No two rows have the same name."""
     named = {row.account for row in rows if _WORD.fullmatch(row.account)}
     fits = [*_fitting(rows), *_fitting(rows[::-1])]
-    fitting = {name for name, _ in fits} if any(count >= ROWS_MIN for _, count in fits) else set()
+    sums = {name for name, count in fits if count >= ROWS_MIN}
+    fitting = {name for name, _ in fits} if sums else set()
     suspects = named | fitting
     others = [row.initial_balance for row in rows if row.account not in suspects]
     grand_total = sum(others) if len(others) >= ROWS_MIN else None
     grand_totals = {row.account for row in rows if row.account in named and row.initial_balance == grand_total}
-    totals = fitting | grand_totals
-    return (totals if len(totals) > 1 else set()), suspects
+    return (fitting | grand_totals if len(sums | grand_totals) > 1 else set()), suspects
 
 
 def _fitting(rows: Sequence[NewAccount]) -> Iterator[tuple[str, int]]:

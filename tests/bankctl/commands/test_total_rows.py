@@ -40,7 +40,7 @@ def refused_lines(ran):
         ("bob,5;Sub-total,5;eve,6;fay,0;gus,2;Subtotal:,8;Grand Total,13;hal,0", [3, 7, 8]),
         ("bob,5;eve,6;North Total,11;fay,1;gus,2;South Total,3;Grand Total,14", [4, 7, 8]),
         ("Total Fitness,5;eve,6;Total,11", [4]),
-        ("bob,5;North Total,5;eve,1;gus,2;South Total,3", [3, 6]),
+        ("bob,5;North Total,5;eve,1;gus,2;South Total,3;Gesamtergebnis,8", [3, 6, 7]),
         ("Suma,5;eve,6;Total,11", [4]),
         ("bob,5;eve,6;North Total,11;fay,1;gus,2;South Total,3", [4, 7]),
         *[
@@ -92,9 +92,10 @@ def test_real_account_may_have_the_amount_of_its_neighbours(open_all, rows):
         ("bob,5;Total,11;eve,6", "Total"),
         ("bob,5;eve,6;Total,11;fay,0", "Total"),
         ("bob,5;eve,6;Ergebnis,11", "Ergebnis"),
+        ("bob,5;eve,6;Suma,11;gus,7;Total Fitness,7", "Suma"),
     ],
 )
-def test_real_account_with_the_sum_of_all_others_opens_as_in_0_11_0_but_with_a_warning(open_all, bank, rows, name):
+def test_real_account_with_the_sum_of_others_opens_as_in_0_11_0_but_with_a_warning(open_all, bank, rows, name):
     ran = open_all(rows)
     assert (ran.exit, f"{name!r} may be a total" in ran.err) == (Exit.OK, True)
     assert bank.get_balance(name).balance == 11_00
