@@ -43,8 +43,8 @@ def create(lock_path: Path) -> None:
     """
     own = lock_path.with_suffix(_SUFFIX)
     if _archive_files(own.parent) != [own]:
-        _refuse_running_rivals(own)  # Look first, so that an ordinary refusal changes no file.
-        _create(own, _MOVED if exists(own.parent) else b"")
+        earlier = _refuse_running_rivals(own)  # Look first, so that an ordinary refusal changes no file.
+        _create(own, _MOVED if earlier and exists(own.parent) else b"")
         try:
             for rival in _refuse_running_rivals(own):
                 write_clean_start(own.parent, 0)  # The new archive may lack what the old one has confirmed.
@@ -67,7 +67,7 @@ def awaited_archive(folder: Path) -> str | None:
 
 
 def has_waited_elsewhere(lock_path: Path) -> bool:
-    """Return whether the mode is on, and began with another archive than the one with this lock file."""
+    """Return whether the mode is on, and has waited for another archive than the one with this lock file."""
     if not exists(lock_path.parent):
         return False
     # `create` marks the move before it deletes the other archive's file, so look in the opposite order.
