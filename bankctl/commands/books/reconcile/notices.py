@@ -102,7 +102,7 @@ class Notices:
     amounts: Collection[str]  # the columns with money
     code: str  # of the account's currency
     booked: Collection[str]  # the references in the ledger
-    has_direction_column: bool
+    reads_directions: bool
 
     def reason(self, row: Row) -> Reason | None:
         """Return why a row is left out, or None if it is a payment, even a malformed one."""
@@ -113,7 +113,7 @@ class Notices:
             return Reason.BALANCE
         if "direction" in row.cells and tidy(str(row.cells["direction"])).casefold() == "memo":
             return Reason.MEMO
-        lacks_direction = self.has_direction_column and "direction" not in row.cells
+        lacks_direction = self.reads_directions and "direction" not in row.cells
         if lacks_direction and any(kind in row.written for kind in _CART_ITEM):
             return Reason.CART
         money = [row.cells[name] for name in self.amounts if name in row.cells]
