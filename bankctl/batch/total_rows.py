@@ -5,13 +5,13 @@ may have such a name, too: Suma is a first name, and Total Fitness a gym. So one
 only a warning. The result is a `Doubt`, and `doubtful_rows` acts on it.
 
 A row *fits* if it is named by a word such as `Subtotal`, or by a label such as `North Total`, and adds up all rows from
-the previous total, or to the next one. A word's row is a *grand total* if it adds up all groups. A list of accounts
-is refused if it has two such sums, each of several rows, or if its last row begins like a total and adds up all others.
-No other single sum can be refused, because 0.11.0 opened such accounts.
+the previous total, or to the next one. A *grand total* adds up all groups, and is named by a word, or in the last row
+by a label. A list of accounts is refused if it has two such sums, each of several rows, or if its last row begins like
+a total and adds up all others. No other single sum can be refused, because 0.11.0 opened such accounts.
 """
 
 import re
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Final
 
 from bankctl.batch.account_file import NewAccount
@@ -71,10 +71,19 @@ def _find_totals(rows: Sequence[NewAccount]) -> tuple[set[str], set[str]]:
     sums = {name for name, count in fits if count >= ROWS_MIN}
     fitting = {name for name, _ in fits} if sums else set()
     suspects = named | fitting
-    others = [row.initial_balance for row in rows if row.account not in suspects]
-    grand_total = sum(others) if len(others) >= ROWS_MIN else None
-    grand_totals = {row.account for row in rows if row.account in named and row.initial_balance == grand_total}
-    return (fitting | grand_totals if len(sums | grand_totals) > 1 else set()), suspects
+    candidates = [row for row in rows if row.account in named or (row is rows[-1] and _LABEL.fullmatch(row.account))]
+    others = {row.account: row.initial_balance for row in rows if row.account not in suspects}
+    grand_totals = {*_grand_totals(candidates, others)}
+    return (fitting | grand_totals if len(sums | grand_totals) > 1 else set()), suspects | grand_totals
+
+
+def _grand_totals(candidates: Sequence[NewAccount], balances: Mapping[str, int]) -> Iterator[str]:
+    """Yield the name of each candidate that adds up all `balances` except its own."""
+    total = sum(balances.values())
+    for row in candidates:
+        count = len(balances) - (row.account in balances)
+        if count >= ROWS_MIN and row.initial_balance == total - balances.get(row.account, 0):
+            yield row.account
 
 
 def _fitting(rows: Sequence[NewAccount]) -> Iterator[tuple[str, int]]:

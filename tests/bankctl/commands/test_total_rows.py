@@ -41,6 +41,8 @@ def refused_lines(ran):
         ("bob,5;eve,6;North Total,11;fay,1;gus,2;South Total,3;Grand Total,14", [4, 7, 8]),
         ("Total Fitness,5;eve,6;Total,11", [4]),
         ("bob,5;North Total,5;eve,1;gus,2;South Total,3;Gesamtergebnis,8", [3, 6, 7]),
+        ("bob,5;Subtotal,5;eve,1;gus,2;Sub-total,3;Total all,8", [3, 6, 7]),
+        ("bob,5;North Total,5;eve,1;gus,2;South Total,3;fay,4;East Total,4;Company Total,12", [3, 6, 8, 9]),
         ("Suma,5;eve,6;Total,11", [4]),
         ("bob,5;eve,6;North Total,11;fay,1;gus,2;South Total,3", [4, 7]),
         *[
@@ -93,6 +95,7 @@ def test_real_account_may_have_the_amount_of_its_neighbours(open_all, rows):
         ("bob,5;eve,6;Total,11;fay,0", "Total"),
         ("bob,5;eve,6;Ergebnis,11", "Ergebnis"),
         ("bob,5;eve,6;Suma,11;gus,7;Total Fitness,7", "Suma"),
+        ("bob,5;North Total,5;eve,9;gus,2;South Total,11", "South Total"),
     ],
 )
 def test_real_account_with_the_sum_of_others_opens_as_in_0_11_0_but_with_a_warning(open_all, bank, rows, name):
