@@ -6,7 +6,6 @@ import pytest
 
 from bankd import errors
 from bankd.client import AccountRequest, SyncBankClient, TransactionRequest, TransferRequest, legs
-from bankd.core.versions import TRANSACTIONS_SINCE
 from bankd.types import Reason
 from bankd.wire.methods import Method
 from tests.client.every_client import every_client
@@ -53,10 +52,3 @@ def test_an_invalid_write_is_named_by_its_place_among_all(server, invalid):
     with SyncBankClient(server.address) as client, pytest.raises(errors.InvalidArgument) as caught:
         client.dry_run([*valid, invalid])
     assert (caught.value.metadata["row"], str(caught.value).count("row "), server.requests) == ("3", 1, [])
-
-
-def test_an_older_node_is_not_asked(server):
-    server.reads = TRANSACTIONS_SINCE - 1
-    with SyncBankClient(server.address) as client, pytest.raises(errors.BankError) as caught:
-        client.dry_run([TransferRequest("a", "b", 1)])
-    assert (caught.value.reason, server.requests) == ("PROGRAM_TOO_OLD", [])

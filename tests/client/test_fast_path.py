@@ -15,7 +15,6 @@ from bankd.client.core import client as core_module
 from bankd.client.core.transfers import TransferRow
 from bankd.client.drivers.sync_driver import SyncDriver
 from bankd.client.sending import explanations
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import BankError, InvalidArgument
 from tests.client.fake_server import FakeServer
 from tests.markers import marked
@@ -96,7 +95,7 @@ def calls(monkeypatch):
     """The calls that reach the driver, without the fields that are functions or objects."""
 
     def noting(driver, call, give_up_at):
-        calls.append(call._replace(decode=None, for_node=None, direct_write=None))
+        calls.append(call._replace(decode=None, direct_write=None))
         return run_until(driver, call, give_up_at)
 
     calls, run_until = [], SyncDriver.run_until
@@ -127,25 +126,6 @@ def test_fast_path_needs_no_general_method(monkeypatch):
         texts = {"memo": "Thank you, Zoë", "reference": "order-1"}
         assert client.transfer("yen", "ü", 5, currency="JPY", **texts).exponent == 0
         assert client.submit([PAY, legs.transfer("yen", "ü", 5, currency="JPY")], **texts).legs[1].exponent == 0
-
-
-OLD_NODE_WRITES = [
-    ("transfer", ["a", "b", 1], {"tx_id": "plain"}),
-    ("transfer", ["a", "b", 1], {"tx_id": "memo", "memo": "m"}),
-    ("transfer", ["a", "b", 1], {"tx_id": "reference", "reference": "r"}),
-    ("transfer", ["a", "b", 1], {"tx_id": "currency", "currency": "JPY"}),
-    ("submit", [[PAY, PAY]], {"tx_id": "legs"}),
-]
-
-
-@pytest.mark.parametrize(("version", "known"), [(1, 1), (2, 2), (4, 3), (CLUSTER_VERSION_NEWEST, 5)])
-def test_old_node_gets_no_write_with_a_field_that_it_would_ignore(server, client, version, known):
-    server.reads = version
-    for name, arguments, named in OLD_NODE_WRITES:
-        for _ in range(2):  # The write follows a call on the fast path.
-            client.get_balance("a")
-        outcome_of(SHORT[name], client, arguments, named)
-    assert [*server.tx_id_counts] == [named["tx_id"] for _, _, named in OLD_NODE_WRITES[:known]]
 
 
 def test_token_of_a_function_stays_out_of_the_first_write(server):

@@ -8,7 +8,7 @@ import anyio
 import pytest
 
 from bankd import errors
-from bankd.client import NEVER, NO_FLOOR, BankClient, Limit, LimitUse, TransactionRequest, TransferRequest, legs
+from bankd.client import NEVER, NO_FLOOR, BankClient, Limit, LimitUse, TransferRequest, legs
 from bankd.core.versions import HOLDS_SINCE, TRANSACTIONS_SINCE
 from bankd.types import HoldState, LegKind, Reason
 from bankd.wire.methods import Method
@@ -313,24 +313,6 @@ def test_leg_refuses_accounts_that_are_not_those_of_its_hold(bank):
 
 
 # Older nodes
-
-
-@pytest.mark.parametrize(
-    "call",
-    [
-        lambda bank: bank.hold("a", "b", 1),
-        lambda bank: bank.get_hold("h"),
-        lambda bank: bank.list_holds(),
-        lambda bank: bank.update_account("a", floor=0, velocity=[]),
-        lambda bank: bank.dry_run([TransactionRequest([legs.release("h", **H)])]),
-        lambda bank: bank.list_changes(kinds=["expire"]),
-    ],
-)
-def test_older_node_is_sent_nothing_of_holds(client, server, call):
-    server.reads = TRANSACTIONS_SINCE - 1
-    with pytest.raises(errors.BankError) as refused:
-        call(client)
-    assert (refused.value.reason, server.requests) == ("PROGRAM_TOO_OLD", [])
 
 
 @async_client

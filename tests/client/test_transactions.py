@@ -20,7 +20,6 @@ from bankd.client import (
     TransferRequest,
     legs,
 )
-from bankd.core.versions import TRANSACTIONS_SINCE
 from bankd.types import AccountState, LegKind, Reason, TransferStatus
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import to_error
@@ -444,28 +443,3 @@ def test_wrong_argument_gets_a_clear_error(call, kind, message):
     closed.close()  # so that it cannot connect to anything
     with pytest.raises(kind, match=message):
         call(closed)
-
-
-def test_older_node_is_sent_nothing_that_it_would_ignore(client, server):
-    server.reads = TRANSACTIONS_SINCE - 1
-    for call in [
-        lambda: client.submit(CHECKOUT),
-        lambda: client.transfer("a", "b", 1, currency="JPY"),
-        lambda: client.transfer("a", "b", 1, value_date=DAY),
-        lambda: client.create_account("c", floor=0),
-        lambda: client.get_transaction("t"),
-        lambda: client.list_currencies(),
-        lambda: client.sum_balances(),
-        lambda: client.list_accounts(prefix="a"),
-        lambda: client.list_accounts(labels={"k": "v"}),
-        lambda: client.list_transfers(kinds=["open"]),
-        lambda: client.list_transfers(reference="r"),
-        lambda: client.list_transfers(caller="shop"),
-        lambda: client.list_transfers(value_date_min=DAY),
-        lambda: client.list_transfers(value_date_max=DAY),
-        lambda: next(client.watch(kinds=["open"])),
-    ]:
-        with pytest.raises(errors.BankError) as raised:
-            call()
-        assert raised.value.reason == "PROGRAM_TOO_OLD"
-    assert server.requests == []

@@ -6,12 +6,10 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from bankd.client import NO_FLOOR, SyncBankClient, TrialBalance
-from bankd.core.versions import TRANSACTIONS_SINCE
+from bankd.client import NO_FLOOR, TrialBalance
 from bankd.embedded import make_node, open_bank_async
 from bankd.embedded.sync import SyncEmbeddedBank
 from bankd.errors import BankError
-from tests.client.fake_server import FakeServer
 
 UNKNOWN = ("floor", "ceiling", "state", "labels", "updated_index", "held", "incoming", "available", "velocity")
 
@@ -120,14 +118,3 @@ async def test_the_async_client_has_the_same_calls():
         assert isinstance(found, TrialBalance)
         assert [one async for one in bank.iter_accounts(system=True, at_index=opened.index)] == list(found.accounts)
     assert balances(found.accounts) == {"@opening": -5, "ann": 5}
-
-
-def test_an_older_node_is_asked_for_a_log_index_but_never_for_a_time():
-    with FakeServer() as server, SyncBankClient(server.address, timeout_s=5) as bank:
-        server.reads = TRANSACTIONS_SINCE - 1
-        server.bank.open_account("ann", 5)
-        for call in (lambda: bank.trial_balance(at=at("2036-12-01")), lambda: bank.sum_balances(at_index=1)):
-            with pytest.raises(BankError) as raised:
-                call()
-            assert (raised.value.reason, server.requests) == ("PROGRAM_TOO_OLD", [])
-        assert totals(bank.trial_balance(at_index=1)) == [("", 0, 5, 2)]

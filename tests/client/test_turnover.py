@@ -7,12 +7,10 @@ from datetime import UTC, date, datetime
 import pytest
 
 from bankd.books import Chart, balance_sheet
-from bankd.client import NO_FLOOR, SyncBankClient
-from bankd.core.versions import PERIODS_SINCE
+from bankd.client import NO_FLOOR
 from bankd.embedded import make_node, open_bank_async
 from bankd.embedded.sync import SyncEmbeddedBank
 from bankd.errors import BankError, InvalidArgument
-from tests.client.fake_server import FakeServer
 
 GROUPS = {"Customers": ["wallet:*"], "Processor": ["ext"]}
 LOANS = {"Assets:Loans": ["loan:*:principal"], "Assets:Other": ["loan:*"], "Liabilities": ["*"]}
@@ -149,15 +147,6 @@ async def test_the_async_client_has_the_same_call():
     async with open_bank_async(":memory:") as bank:
         await bank.create_account("ann", initial_balance=5)
         assert (await bank.turnover(since=date(2020, 1, 1), prefix="a")).accounts[0].credits == 5
-
-
-@pytest.mark.parametrize(("version", "groups"), [(PERIODS_SINCE - 1, None), (PERIODS_SINCE, Chart(LOANS).groups)])
-def test_an_older_node_is_not_asked(version, groups):
-    with FakeServer() as server, SyncBankClient(server.address, timeout_s=5) as bank:
-        server.reads = version
-        with pytest.raises(BankError) as raised:
-            bank.turnover("2036-11", groups=groups)
-        assert (raised.value.reason, server.requests) == ("PROGRAM_TOO_OLD", [])
 
 
 def test_balances_by_value_date_are_whole_if_they_need_several_pages(bank, monkeypatch):

@@ -10,8 +10,7 @@ from bankd.client import SyncBankClient, TransferRequest
 from bankd.client.drivers import watch as module
 from bankd.errors import AccountNotFound, BankError, Unavailable
 from tests.client.every_client import async_client, every_client
-from tests.client.fake_server import Die, DropAfter, DropBefore, Refuse
-from tests.client.older_server import ServerWithoutSuffixes
+from tests.client.fake_server import DropAfter, DropBefore, Refuse
 
 pytestmark = pytest.mark.slow
 
@@ -126,22 +125,6 @@ async def test_pages_come_as_changes_do(client, server):
     assert ([change.transfer.tx_id for change in page.changes], bare(page)) == (["t5"], "4")
     async with aclosing(client.watch_pages(after="3", duration_s=0)) as pages:
         assert [bare(page) async for page in pages] == ["4"]
-
-
-def test_a_watch_and_a_history_go_on_at_a_node_that_knows_no_suffixes(server, bank):
-    with (
-        ServerWithoutSuffixes(bank, node_id="n2") as older,
-        SyncBankClient([server.address, older.address]) as client,
-    ):
-        watch = client.watch(after="3_2")
-        assert bare(next(watch)) == "3_3"
-        token = client.list_transfers(limit=2).next_page_token
-        assert "-" in token
-        server.script(Die())
-        bank.open_account("c", 0)
-        assert next(watch).position == "4_1"
-        assert [transfer.tx_id for transfer in client.list_transfers(page_token=token).transfers] == ["t3000"]
-        watch.close()
 
 
 def test_a_blocking_watch_outlives_the_event_loop_in_which_it_began(server):

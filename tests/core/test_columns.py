@@ -23,10 +23,9 @@ from bankd.core.ledger.queries import GetTransfer
 from bankd.core.ledger.restore import LedgerBuilder
 from bankd.core.ledger.state.blocks import EntryRows, TransferRows
 from bankd.core.ledger.validation import validate_transfers, validate_value
-from bankd.core.versions import NEW_FIELDS
+from bankd.core.versions import CLUSTER_VERSION_FLOOR, NEW_FIELDS
 from bankd.pb import bank_pb2, ledger_pb2
 from bankd.storage.history import format as history_format
-from bankd.wire.methods import COLUMN_FEATURES, features_of
 from bankd.wire.snapshots import rows as snapshot_rows
 from tests import ROOT
 from tests.core.ledger.bank import Bank, create
@@ -116,10 +115,10 @@ def test_bankctl_has_a_flag_for_each_column(word):
 
 
 @each_optional
-def test_nodes_announce_a_column_from_its_cluster_version_on(column):
+def test_column_has_a_cluster_version_that_every_node_reads(column):
     assert column.since in NEW_FIELDS
-    assert features_of(column.since) & COLUMN_FEATURES[column.since]
-    assert not features_of(column.since - 1) & COLUMN_FEATURES[column.since]
+    # Clients send every column to every node. A newer column needs a `Feature` in `ClientCall.features` first.
+    assert column.since <= CLUSTER_VERSION_FLOOR
 
 
 def test_no_two_columns_have_the_same_number_or_the_same_label_in_the_digest():

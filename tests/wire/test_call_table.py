@@ -10,35 +10,36 @@ import pytest
 from bankd.core.ledger import queries
 from bankd.errors import ProtocolError
 from bankd.pb import ledger_pb2
-from bankd.types import LINEARIZABLE, Currency, LegKind
+from bankd.types import LINEARIZABLE, Currency
 from bankd.wire.call_table import RPC_OF, RPCS, Access
 from bankd.wire.client_codec import decode_answer, encode_read
-from bankd.wire.methods import NO_FEATURES, WRITES, Feature, Method
+from bankd.wire.methods import WRITES, Feature, Method
 from bankd.wire.reads import Read
 from bankd.wire.requests import decode_request
 from bankd.wire.responses import encode_response
 
 each_row = pytest.mark.parametrize("rpc", RPCS.values(), ids=lambda rpc: rpc.method.name)
 
-# The fields that every node knows which announces the feature of the call. Never add one here.
-FIRST_FIELDS = {
+# The fields that every node with `Feature.BASE` knows. Never add one here: a new field belongs in `later_fields`.
+BASE_FIELDS = {
     Method.GET_BALANCE: "account",
     Method.GET_ACCOUNT: "account",
-    Method.LIST_ACCOUNTS: "after limit system at_index",
-    Method.SUM_BALANCES: "prefix labels system at_index at_ns",
+    Method.LIST_ACCOUNTS: "after limit system at_index prefix labels at_ns expires_before_ns",
+    Method.SUM_BALANCES: "prefix labels system at_index at_ns expires_before_ns",
     Method.GET_TRANSFER_STATUS: "client_tx_id",
-    Method.GET_TRANSACTION: "tx_id with_extensions",  # An older node has none.
+    Method.GET_TRANSACTION: "tx_id with_extensions",
     Method.LIST_TRANSFERS: "account since_ns until_ns until_index statuses text newest_first limit "
-    "page_token page_token_suffix with_suffix with_packed_rows",  # An older node sends all rows as messages.
-    Method.LIST_CHANGES: "account after after_suffix limit wait_ms with_suffix",
-    Method.GET_HOLD: "hold with_extensions",  # An older node has none.
+    "page_token page_token_suffix with_suffix with_packed_rows kinds reference caller value_date_min value_date_max "
+    "labels amount_min amount_max prefix",
+    Method.LIST_CHANGES: "account after after_suffix limit wait_ms with_suffix kinds",
+    Method.GET_HOLD: "hold with_extensions",
     Method.GET_ROWS: "ids listed hold_ids",
     Method.LIST_HOLDS: "account after limit",
     Method.LIST_CURRENCIES: "",
     Method.LIST_CLOSED_PERIODS: "",
     Method.GET_TURNOVER: "since until by_value_date prefix groups splits group after limit at_index",
 }
-# Hints only save time. A client gets the same result from a node that ignores them (test_old_nodes_and_reads.py).
+# Hints only save time. A client gets the same result from a node that ignores them.
 HINTS = {Method.LIST_TRANSFERS: "totals only_refunded", Method.LIST_CHANGES: "with_packed_rows"}
 
 
@@ -63,29 +64,20 @@ def test_conversion_by_name_drops_no_field(rpc):
         assert rpc.answers.other_fields <= {"index", "age_ms"}
 
 
-@pytest.mark.parametrize("method", FIRST_FIELDS, ids=lambda method: method.name)
+@pytest.mark.parametrize("method", BASE_FIELDS, ids=lambda method: method.name)
 def test_field_that_an_older_node_would_ignore_needs_a_feature(method):
     rpc = RPCS[method]
     later = {rpc.renamed.get(name, name) for names in rpc.later_fields.values() for name in names.split()}
-    expected = {"read", *FIRST_FIELDS[method].split(), *HINTS.get(method, "").split()}
+    expected = {"read", *BASE_FIELDS[method].split(), *HINTS.get(method, "").split()}
     assert set(rpc.descriptor.input_type.fields_by_name) - later == expected
 
 
-@pytest.mark.parametrize(
-    ("query", "features"),
-    [
-        (queries.ListAccounts(at_index=7), NO_FEATURES),
-        (queries.ListAccounts(prefix="a"), Feature.TRANSACTIONS),
-        (queries.ListAccounts(expires_before_ns=2**62), Feature.EXPIRES_BEFORE),
-        (queries.SumBalances(expires_before_ns=2**62), Feature.TRANSACTIONS | Feature.EXPIRES_BEFORE),
-        (queries.ListTransfers(text="rent"), Feature.HISTORY),
-        (queries.ListTransfers(caller="shop"), Feature.HISTORY | Feature.TRANSACTIONS),
-        (queries.ListChanges(kinds=(LegKind.TRANSFER,)), Feature.HISTORY),
-        (queries.ListChanges(kinds=(LegKind.HOLD,)), Feature.HISTORY | Feature.TRANSACTIONS),
-    ],
-)
-def test_read_needs_only_the_features_of_the_fields_that_it_sets(query, features):
-    assert RPC_OF[type(query)].needed_features(query) == features
+def test_read_needs_the_feature_of_its_call_and_those_of_the_later_fields_that_it_sets():
+    of_call, of_fields = Feature(1 << 40), Feature(1 << 41)  # as a future release would add them
+    rpc = attrs.evolve(RPCS[Method.LIST_ACCOUNTS], feature=of_call, later_fields={of_fields: "prefix at_ns"})
+    assert rpc.needed_features(queries.ListAccounts(at_index=7)) == of_call
+    assert rpc.needed_features(queries.ListAccounts(prefix="a")) == of_call | of_fields
+    assert rpc.needed_features(queries.ListAccounts(at_ns=2**62)) == of_call | of_fields
 
 
 def test_sum_beyond_64_bits_comes_back_as_it_was():

@@ -100,11 +100,6 @@ def test_a_client_cannot_write_its_own_origin():
     assert logged(decode_request(Method.SUBMIT_TRANSFERS, body)).optional == {}
 
 
-@pytest.mark.parametrize(("versions", "reason"), [((6, 7), "CLUSTER_VERSION_TOO_LOW"), ((6, 6), "METHOD_UNKNOWN")])
-def test_transactions_are_refused_before_version_7(versions, reason):
-    assert decode(transactions_request([EVERY_FIELD]), Versions(*versions)).reason == reason
-
-
 @pytest.mark.parametrize(
     ("leg", "needs"),
     [(PAY, 7), (hold("ann", "shop", 1), 8), (update("ann", velocity="none"), 8)],

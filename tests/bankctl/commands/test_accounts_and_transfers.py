@@ -2,7 +2,6 @@
 
 import re
 
-import attrs
 import pytest
 
 from bankctl.ledger.causes import missing_at
@@ -331,13 +330,6 @@ def test_a_reversal_of_what_cannot_be_reversed_does_not_speak_of_a_rest(ask, ser
     assert "refused: invalid reversal (nothing of r1 could be reversed)" in ask("status r2").out
 
 
-def test_a_memo_is_not_sent_to_a_node_that_would_ignore_it(ask, server):
-    server.reads = 1
-    ran = ask("transfer acct1 acct2 1.00 --tx-id t1 --memo rent")
-    assert ran.err.startswith("error: PROGRAM_TOO_OLD: n1 runs ")
-    assert ask("status t1").exit is Exit.NOT_FOUND
-
-
 def test_reversal_beyond_the_limit_names_the_limit_and_what_to_do(ask, server):  # K20
     server.reads = 4
     ask("transfer acct1 acct2 3.00 --tx-id t1")
@@ -350,24 +342,19 @@ def test_reversal_beyond_the_limit_names_the_limit_and_what_to_do(ask, server): 
     )
 
 
-@pytest.mark.parametrize(
-    ("is_old", "is_busy", "adds_up"), [(False, True, True), (True, False, True), (True, True, False)]
-)
-def test_list_of_accounts_is_of_one_moment_or_says_that_it_is_not(ask, server, monkeypatch, is_old, is_busy, adds_up):
+def test_list_of_accounts_is_of_one_moment_in_a_busy_bank(ask, server, monkeypatch):
     respond = server._respond
 
     def respond_to_page(method, request):
-        if is_busy:
-            server.bank.apply(batch((f"t{len(server.requests)}", "acct1", "acct2", 1)))
-        query = attrs.evolve(request.query, at_index=0) if is_old else request.query
-        return respond(method, attrs.evolve(request, query=query))
+        server.bank.apply(batch((f"t{len(server.requests)}", "acct1", "acct2", 1)))
+        return respond(method, request)
 
     monkeypatch.setattr(server, "_respond", respond_to_page)
     monkeypatch.setattr("bankctl.commands.accounts.account_list.PAGE_ROWS", 1)
     ran = ask("account list --system -o json")
     balances = [int(account["balance"]) for account in ran.json["accounts"]]
-    assert (ran.exit, len(balances), sum(balances) == 0) == (Exit.OK, 3, adds_up)
-    assert ran.err.count("not of one moment") == (not adds_up)
+    assert (ran.exit, len(balances), sum(balances)) == (Exit.OK, 3, 0)
+    assert "not of one moment" not in ran.err
 
 
 def test_account_create_with_a_key_can_be_run_again(ask):

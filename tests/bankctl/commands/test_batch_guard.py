@@ -268,12 +268,10 @@ def test_incomplete_check_says_so_and_can_look_longer(send, bank):
     assert (ran.exit, "under early" in ran.err, "incomplete" in ran.err) == (Exit.USAGE, True, False)
 
 
-def test_check_that_runs_out_of_time_or_meets_an_old_node_is_incomplete(send, server, monkeypatch):
+def test_check_that_runs_out_of_time_is_incomplete(send, server, monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr(recent, "LIMIT_S", 0.0)
         assert "LOOKALIKES: the check for look-alikes is incomplete" in send(PLAIN, "--refuse-lookalikes").err
-    server.reads = 1
-    assert "40 days (PROGRAM_TOO_OLD)" in send(PLAIN, "--refuse-lookalikes").err
     assert not server.batch_rows
 
 

@@ -2,7 +2,6 @@
 
 import csv
 import json
-import re
 from datetime import UTC, datetime
 from io import StringIO
 
@@ -20,7 +19,6 @@ from bankd.errors import Exit
 from bankd.types import Stale
 from tests.bankctl.harness import bankctl, read_modes
 from tests.client.fake_server import FakeServer
-from tests.client.older_server import ServerWithoutSuffixes
 
 pytestmark = pytest.mark.slow
 
@@ -79,26 +77,6 @@ def test_a_later_run_adds_what_is_new(ask, file):
     assert ask(f"export {file}").lines == [f"{file}  1 changes added   position {rows_of(file)[-1]['position']}"]
     assert rows_of(file)[-1]["tx_id"] == "new"
     assert ask(f"export {file} -o json").json["added"] == "0"
-
-
-@pytest.mark.parametrize("name", ["history.csv", "history.jsonl"])
-def test_a_file_is_continued_whether_or_not_its_positions_and_those_of_the_node_have_suffixes(
-    ask, server, tmp_path, name
-):
-    file = tmp_path / name
-    with ServerWithoutSuffixes(server.bank, node_id="n2") as older:
-        for number, node in enumerate((older, server, older, server)):
-            server.bank.leader_id = node.node_id  # clients go to the leader
-            ask(f"transfer acct1 acct2 0.01 --tx-id new-{number}")
-            assert bankctl("export", str(file), environ={"BANKCTL_ENDPOINTS": node.address}).exit is Exit.OK
-    positions = re.findall(r"\b([0-9]+_[0-9]+)(-[a-z]{15})?", file.read_text())
-    assert [(position, bool(suffix)) for position, suffix in positions[13:]] == [
-        ("6_3", False),
-        ("7_1", False),
-        ("8_1", True),
-        ("9_1", False),
-        ("10_1", True),
-    ]
 
 
 def test_a_stale_export_needs_no_quorum(ask, server, file):

@@ -26,8 +26,7 @@ from bankd.wire.methods import Method
 from tests.bankctl.harness import bankctl, read_modes
 from tests.bankctl.random_history import RandomHistory
 from tests.books.export.banks import Books
-from tests.client.fake_server import FakeBank, Refuse
-from tests.client.older_server import ServerWithoutSuffixes
+from tests.client.fake_server import Refuse
 from tests.core.ledger.bank import batch, create
 from tests.core.ledger.legs import currency, hold, pay
 from tests.markers import marked
@@ -198,12 +197,6 @@ def test_a_file_is_continued_with_the_code_that_its_currency_got_later(exporter)
     assert exporter.by_column > 40
 
 
-def test_positions_have_no_suffix_if_the_node_lists_them_without_one(exporter):
-    with ServerWithoutSuffixes(FakeBank(plain_books().ledger)) as node:
-        assert b"\n13_5," in exporter.assert_same(node)
-    assert exporter.by_column
-
-
 @pytest.mark.slow
 def test_an_embedded_bank_gives_the_same_bytes(exporter, monkeypatch, tmp_path):
     with open_bank(tmp_path / "bank") as bank:
@@ -307,15 +300,11 @@ def as_tenant(node):
     node._status = lambda: status_as_seen(status())
 
 
-def as_older(node):
-    node.reads = node.bank.version = 6
-
-
 def as_newer(node):
     node.bank.version = 99
 
 
-@pytest.mark.parametrize("change", [as_tenant, as_older, as_newer])
+@pytest.mark.parametrize("change", [as_tenant, as_newer])
 def test_a_node_that_hands_out_no_blocks_lists_the_changes_and_nothing_is_said(exporter, change):
     with one_node(plain_books()) as node:
         change(node)

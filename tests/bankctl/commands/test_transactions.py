@@ -391,13 +391,6 @@ def test_a_share_of_one_leg_is_refused_with_the_id_of_its_transaction(ask):
     assert (ran.exit, "is one leg" in ran.err, "(name order," in ran.err) == (Exit.USAGE, True, True)
 
 
-def test_a_node_of_an_older_program_gets_no_transaction(ask, server):
-    server.reads = 6
-    for line in (ORDER, "transfer acct1 acct2 1 --label a=b", "account create eve --floor none", "currency list"):
-        assert ask(line).err.startswith("error: PROGRAM_TOO_OLD"), line
-    assert not server.tx_id_counts
-
-
 # Reports
 
 

@@ -8,7 +8,6 @@ import pytest
 
 from bankctl.commands.accounts import account_list
 from bankd.core.ledger.reads.past_balances import PastBalances
-from bankd.core.versions import TRANSACTIONS_SINCE
 from bankd.errors import Exit
 from bankd.server.auth.tenants import narrow
 from tests.bankctl.commands.paid_bank import (
@@ -118,12 +117,6 @@ def test_all_accounts_that_do_not_add_up_to_0_are_a_failed_check(ask, monkeypatc
 def test_an_unusual_moment_is_explained(ask, flags, exit_code, said):
     ran = ask(f"account list {flags}")
     assert (ran.exit, said in ran.err) == (exit_code, True), ran.err
-
-
-def test_an_older_node_lists_nothing_in_place_of_a_time(ask, server):  # noqa: F811
-    server.reads = TRANSACTIONS_SINCE - 1
-    ran = ask("account list --at 2025-12-01")
-    assert (ran.exit, ran.lines, "PROGRAM_TOO_OLD" in ran.err) == (Exit.UNAVAILABLE, [], True)
 
 
 @pytest.mark.parametrize("flags", ["", "--sum"])

@@ -3,7 +3,6 @@
 import pytest
 
 from bankctl.commands.books import turnover
-from bankd.core.versions import PERIODS_SINCE
 from bankd.errors import Exit
 from tests.bankctl.commands.paid_bank import (
     paid,  # noqa: F401
@@ -84,8 +83,3 @@ def test_the_balance_of_one_account_goes_by_value_date_on_request(ask):
 def test_a_wrong_period_is_a_usage_error(ask, line, words):
     ran = ask(line)
     assert (ran.exit, words in ran.err) == (Exit.USAGE, True)
-
-
-def test_an_older_node_is_called_too_old(ask, server):  # noqa: F811
-    server.reads = PERIODS_SINCE - 1
-    assert "PROGRAM_TOO_OLD" in ask("report turnover --month 2025-11").err

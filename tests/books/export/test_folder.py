@@ -310,11 +310,10 @@ def test_next_node_goes_on_where_one_fails(tmp_path):
 @pytest.mark.parametrize(
     ("change", "code", "said"),
     [
-        (lambda node: setattr(node, "reads", 6) or setattr(node.bank, "version", 6), Exit.UNAVAILABLE, "with --backup"),
         (lambda node: setattr(node.bank, "version", 99), Exit.UNAVAILABLE, "use a newer bankctl"),
         (lambda node: node.script(Answer(), Answer(), Refuse(PERMISSION_DENIED)), Exit.NOT_ALLOWED, "as CSV"),
     ],
-    ids=["older node", "newer cluster", "tenant"],
+    ids=["newer cluster", "tenant"],
 )
 def test_cluster_that_hands_out_no_blocks_says_what_to_do_instead(change, code, said, tmp_path):
     with Books([OPEN]).nodes() as [server]:

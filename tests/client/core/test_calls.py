@@ -194,13 +194,6 @@ async def test_every_transfer_is_found_whatever_a_page_holds(server):
     assert (len(found), found[0].balance) == (1001, 1000)
 
 
-async def test_history_is_asked_only_of_a_node_that_knows_the_call(server):
-    server.reads = 1
-    with SyncBankClient(server.address) as client, pytest.raises(BankError) as refused:
-        client.list_transfers()
-    assert refused.value.reason == "PROGRAM_TOO_OLD"
-
-
 @every_client
 async def test_refused_transfer_is_raised_with_its_fields(client, server):
     with pytest.raises(InsufficientFunds) as refused:

@@ -26,7 +26,6 @@ from bankd.pb import ledger_pb2
 from bankd.server.auth.roles import PERMISSION_DENIED
 from bankd.types import ROW_ID_CONFLICT, TransferStatus
 from bankd.wire.frames import REQUEST_BYTES_MAX, SMALL_FRAME_BYTES_MAX, FrameKind
-from bankd.wire.methods import Feature
 from tests.client.table import NO_LEADER, Table, tx_ids
 
 
@@ -373,63 +372,6 @@ def test_window_is_free_again_after_every_kind_of_ending():
     assert len(table.sent(table.greet())) == 1
 
 
-def test_memo_is_not_sent_to_a_node_that_would_ignore_it_and_other_transfers_are_sent_all_the_same():
-    table = Table.of()
-    connection = ready(table)
-    plain, memo, later = table.transfer(), table.transfer(memo="rent"), table.transfer()
-    [frame] = table.sent(connection)
-    assert tx_ids(frame) == [plain.idempotency_key, later.idempotency_key]
-    assert memo.error.reason == "PROGRAM_TOO_OLD"
-    assert connection.node_id in str(memo.error)
-
-
-def test_node_that_an_upgrade_left_behind_is_passed_over_by_transfers_with_a_memo():
-    table = Table.of("old:1", "down:1", "new:1")
-    connection = ready(table)
-    memo = table.transfer(memo="rent")
-    assert table.sent(connection) == []
-    table.break_off(table.opening())
-    assert table.opening().address == "new:1"
-    new = table.greet(features=Feature.MEMO, leader=("old", "old:1"))
-    [frame] = table.sent(new)
-    table.answer(new, frame)
-    assert memo.take().memo == "rent"
-
-
-def test_memo_is_refused_soon_if_no_node_that_answers_accepts_one():
-    table = Table.of("old:1", "down:1", "older:1")
-    connection = ready(table)
-    memo = table.transfer(memo="rent", timeout_s=60.0)
-    assert table.sent(connection) == []
-    table.break_off(table.opening())
-    table.greet()
-    table.advance(1.0)
-    if not memo.done:
-        table.greet()
-    assert memo.error.reason == "PROGRAM_TOO_OLD"
-
-
-def test_transfers_with_a_memo_travel_apart_from_those_without_and_none_waits_for_ever():
-    """A cluster that accepts no memos yet refuses the whole request."""
-    table = Table.of()
-    connection = ready(table)
-    connection.features = Feature.MEMO
-    rows = [table.transfer(memo=memo) for memo in ("rent", "", "food", "")]
-    assert [tx_ids(frame) for frame in table.sent(connection)] == [
-        [rows[0].idempotency_key, rows[2].idempotency_key],
-        [rows[1].idempotency_key, rows[3].idempotency_key],
-    ]
-
-
-def test_reference_needs_a_newer_node_than_a_memo():
-    table = Table.of()
-    connection = ready(table)
-    connection.features = Feature.MEMO
-    both, memo = table.transfer(memo="rent", reference="inv-7"), table.transfer(memo="rent")
-    assert [tx_ids(frame) for frame in table.sent(connection)] == [[memo.idempotency_key]]
-    assert both.error.reason == "PROGRAM_TOO_OLD"
-
-
 # Transactions
 
 
@@ -437,14 +379,14 @@ def test_shared_request_has_a_limited_number_of_legs():
     table = Table.of()
     for tx_id, count in {"t": 1000, "u": 24, "v": 1}.items():
         table.transaction(tx_id, count)
-    connection = table.greet(features=Feature.TRANSACTIONS)
+    connection = table.greet()
     assert [tx_ids(frame) for frame in table.sent(connection)] == [["t", "u"], ["v"]]
 
 
 def test_transactions_that_were_refused_together_are_sent_alone():
     table = Table.of()
     denied, allowed = table.transaction("t"), table.transaction("u")
-    connection = table.greet(features=Feature.TRANSACTIONS)
+    connection = table.greet()
     table.refuse(connection, *table.sent(connection), PERMISSION_DENIED)
     first, second = table.sent(connection)
     table.refuse(connection, first, PERMISSION_DENIED)
@@ -455,7 +397,7 @@ def test_transactions_that_were_refused_together_are_sent_alone():
 def test_cancelled_transaction_is_left_out_of_the_next_try():
     table = Table.of()
     cancelled, _ = table.transaction("t"), table.transaction("u")
-    connection = table.greet(features=Feature.TRANSACTIONS)
+    connection = table.greet()
     [frame] = table.sent(connection)
     table.core.cancel(cancelled, table.now)
     table.refuse(connection, frame)

@@ -10,7 +10,6 @@ from bankd.client import NO_FLOOR, SyncBankClient, TransferRequest, legs
 from bankd.client.payments import reader
 from bankd.client.payments.cursor import Cursor, Stage
 from bankd.client.payments.selection import Selection
-from bankd.core.versions import CARDS_SINCE
 from bankd.errors import AccountNotFound, InvalidArgument
 from bankd.wire.methods import Method
 from tests.client.fake_server import FakeServer
@@ -210,15 +209,7 @@ def test_later_page_has_no_payment_that_was_recorded_after_the_first(shop):
         assert sorted(ids([*first, *rest])) == sorted(before)
 
 
-def test_page_token_of_release_0_5_0_counts_transactions_and_no_refunds(shop):
-    shop.reverse("room#1", tx_id="back")
-    selection = Selection.of(None, {"reference": "N-1"})
-    for done, expected in {0: ["back", "room"], 1: []}.items():
-        token = Cursor(Stage.BY_TEXT, payments_done=done).encode(selection)
-        assert ids(shop.list_payments(reference="N-1", page_token=token)) == expected
-
-
-def test_page_token_of_release_0_5_0_is_still_read():
+def test_saved_page_token_keeps_its_meaning():
     selection = Selection.of("ann", {"state": "paid", "reference": "R"})
     assert Cursor.decode("p_0_9_0_0_3_0_1.a_74_caa87141", selection) == Cursor(
         Stage.SCAN, 9, rows_done=3, token="1.a", last_id="t"
@@ -240,22 +231,6 @@ def test_longest_transaction_and_many_holds_are_read_whole(shop):
     ]
 
 
-@pytest.mark.slow
-def test_page_takes_two_calls_and_an_older_node_gives_the_same_payments():
-    found = []
-    for version in CARDS_SINCE - 1, CARDS_SINCE:
-        with FakeServer() as server, SyncBankClient(server.address) as bank:
-            server.reads = server.bank.version = version
-            random_history(bank, Random(1))
-            lists = bank.iter_payments("a:1", reference="R"), bank.iter_payments(text="tea")
-            found.append([(one.tx_id, one.state, one.amount, one.memo, one.balance) for some in lists for one in some])
-            bank.transfer_many([TransferRequest("a:1", "a:2", 1)] * 50)
-            server.requests.clear()
-            bank.list_payments("a:1", limit=20)
-    assert found[0] == found[1]
-    assert [method for method, _ in server.requests] == [Method.LIST_TRANSFERS, Method.GET_ROWS]
-
-
 def test_bad_arguments_are_refused(shop):
     token = shop.list_payments("ann", limit=1).next_page_token
     for error, arguments in [
@@ -274,3 +249,13 @@ def test_bad_arguments_are_refused(shop):
     ]:
         with pytest.raises(error):
             shop.list_payments(**arguments)
+
+
+@pytest.mark.slow
+def test_page_takes_two_calls():
+    with FakeServer() as server, SyncBankClient(server.address) as bank:
+        random_history(bank, Random(1))
+        bank.transfer_many([TransferRequest("a:1", "a:2", 1)] * 50)
+        server.requests.clear()
+        bank.list_payments("a:1", limit=20)
+    assert [method for method, _ in server.requests] == [Method.LIST_TRANSFERS, Method.GET_ROWS]

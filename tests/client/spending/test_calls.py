@@ -6,7 +6,7 @@ import pytest
 from bankd import errors
 from bankd.client import Prefix, Stale, SyncBankClient
 from bankd.client.drivers.sync_driver import SyncDriver
-from bankd.core.versions import PERIODS_SINCE, SPENDING_SINCE
+from bankd.core.versions import SPENDING_SINCE
 from bankd.errors import Code, Refusal
 from bankd.wire.methods import Method
 from tests.client.every_client import async_client, every_client
@@ -60,15 +60,6 @@ def test_failed_read_is_returned_by_try_spend_and_is_no_conflict(client, server,
     server.script(*steps)
     done = client.try_spend(ANN, "shop", 1, tx_id="t")
     assert (done.tx_id, done.ok, type(done.error)) == ("t", False, errors.NotAllowed)
-
-
-@pytest.mark.parametrize(("older", "reason"), [("accepts", "CLUSTER_VERSION_TOO_LOW"), ("reads", "PROGRAM_TOO_OLD")])
-def test_older_cluster_takes_one_source_and_refuses_several(client, server, older, reason):
-    setattr(server, older, PERIODS_SINCE)
-    assert client.try_spend(ANN, "shop", 12, tx_id="t").error.reason == reason
-    assert client.spend(Prefix("ann:b"), "shop", 12, tx_id="t").ok
-    server.bank.open_account("ann:bonus", 50)
-    assert client.spend(Prefix("ann:b"), "shop", 12, tx_id="t").repeated
 
 
 def test_retry_is_answered_although_the_caller_may_not_spend_a_new_account(client, server):

@@ -4,11 +4,9 @@ from datetime import UTC, date, datetime, timedelta
 
 import pytest
 
-from bankd.client import NEVER, NO_FLOOR, SyncBankClient, account_operations
-from bankd.core.versions import WATERFALLS_SINCE
-from bankd.errors import BankError, InvalidArgument
+from bankd.client import NEVER, NO_FLOOR, account_operations
+from bankd.errors import InvalidArgument
 from bankd.testing import open_memory_bank
-from tests.client.fake_server import FakeServer
 from tests.client.spending.helpers import grant
 
 FEBRUARY = datetime(2026, 2, 1, tzinfo=UTC)
@@ -84,14 +82,3 @@ def test_what_is_no_time_from_1971_on_is_refused(bank, before, error):
     for read in bank.list_accounts, bank.sum_balances:
         with pytest.raises(error, match=r"expires_before|is not a time"):
             read(expires_before=before)
-
-
-def test_an_older_node_is_not_asked_on_a_new_or_an_idle_connection():
-    with FakeServer() as server, SyncBankClient([server.address]) as client:
-        server.reads = WATERFALLS_SINCE
-        for read in client.list_accounts, client.sum_balances:
-            asked = len(server.requests)
-            with pytest.raises(BankError) as raised:
-                read(expires_before=FEBRUARY)
-            assert (raised.value.reason, len(server.requests)) == ("PROGRAM_TOO_OLD", asked)
-            read()

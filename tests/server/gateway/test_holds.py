@@ -9,9 +9,8 @@ from threading import Event
 import grpc
 import pytest
 
-from bankd.core.versions import HOLDS_SINCE, TRANSACTIONS_SINCE
-from bankd.pb import bank_pb2, ledger_pb2
-from bankd.wire.methods import Method
+from bankd.core.versions import HOLDS_SINCE
+from bankd.pb import bank_pb2
 from tests.client.fake_server import Hold
 from tests.server.gateway.harness.calls import DEADLINE_S, Bank, refused
 from tests.server.gateway.harness.node_thread import NodeThread
@@ -126,21 +125,3 @@ def test_gateway_gathers_no_new_leg_with_the_calls_that_an_older_cluster_can_do(
     assert refused(futures.pop(3).result).reason == "CLUSTER_VERSION_TOO_LOW"
     assert [outcomes(future.result()).outcomes[0].status for future in futures] == [bank_pb2.COMMITTED_OK] * 4
     assert len(node.requests) <= 4
-
-
-def test_node_from_before_holds_gets_no_call_about_them(node, channel):
-    node.reads = node.bank.version = TRANSACTIONS_SINCE - 1
-    bank, plain = Bank(channel), {"tx_id": "plain", "legs": [move()]}
-    calls = [("GetHold", {"hold": "h"}), ("ListHolds", {})]
-    for leg in NEW_LEGS.values():
-        new = {"tx_id": "new", "legs": [move(), leg]}
-        calls += [("SubmitTransactions", {"transactions": one}) for one in ([new], [plain, new])]
-    for kind in ("hold", "capture", "release", "expire"):
-        calls += [(name, {"kinds": ["transfer", kind], "limit": 1}) for name in ("ListTransfers", "ListChanges")]
-    calls.append(("ListTransfers", {"kinds": ["hold"], "reference": "r"}))
-    for name, fields in calls:
-        assert refused(lambda name=name, fields=fields: ask(bank, name, **fields)).reason == "PROGRAM_TOO_OLD", fields
-    assert refused(lambda: next(bank.watch(kinds=["expire"]))).reason == "PROGRAM_TOO_OLD"
-    assert not node.requests
-    assert bank.ledger.ListChanges(ledger_pb2.ListChangesRequest(kinds=["transfer"])).position
-    assert [method for method, _ in node.requests] == [Method.LIST_CHANGES]

@@ -5,11 +5,9 @@ from threading import Event
 import pytest
 
 from bankd.core.ledger.commands import SubmitTransactions, Transaction
-from bankd.core.versions import TRANSACTIONS_SINCE
 from bankd.pb import bank_pb2, ledger_pb2, ledger_pb2_grpc
 from bankd.server.grpc import rpc_handlers
 from bankd.server.grpc.errors import OUTCOME_UNKNOWN_MESSAGE
-from bankd.wire.methods import Method
 from tests.client.fake_server import DropAfter, Hold, NeverAnswer
 from tests.server.gateway.harness.calls import DEADLINE_S, Bank, refused, transfer_request
 from tests.server.gateway.helpers import PATH
@@ -69,35 +67,3 @@ def test_transactions_without_an_answer_are_no_repeat_or_else_unknown(node, chan
     node.script(NeverAnswer(apply=True))
     refusal = refused(lambda: call(submit("u", move(), move()) + more))
     assert (refusal.message, refusal.metadata) == (OUTCOME_UNKNOWN_MESSAGE, {"client_tx_id": "u"})
-
-
-def test_older_node_gets_no_call_of_which_it_would_ignore_a_part(node, channel):
-    node.reads = node.bank.version = TRANSACTIONS_SINCE - 1
-    bank, in_yen = Bank(channel), transfer_request("a", "b", 1, "t")
-    in_yen.currency = "JPY"
-    batch = {"client_tx_ids": ["t"], "sources": ["a"], "targets": ["b"], "amounts": [1]}
-    calls = [
-        ("SubmitTransfers", {**batch, "currencies": ["JPY"]}),
-        ("SubmitTransactions", {"transactions": [{"tx_id": "t", "legs": [move()]}]}),
-        ("SubmitTransactions", {"transactions": [{"tx_id": "t", "legs": [move()]}] * 2}),
-        ("GetTransaction", {"tx_id": "t"}),
-        ("ListCurrencies", {}),
-        ("SumBalances", {}),
-        ("ListAccounts", {"prefix": "a"}),
-        ("ListAccounts", {"labels": {"a": "b"}}),
-        ("ListTransfers", {"kinds": ["open"]}),
-        ("ListTransfers", {"reference": "r"}),
-        ("ListTransfers", {"caller": "shop"}),
-        ("ListTransfers", {"value_date_min": "2026-11-30"}),
-        ("ListTransfers", {"value_date_max": "2026-11-30"}),
-        ("ListChanges", {"kinds": ["open"]}),
-    ]
-    for name, fields in calls:
-        stub, request = getattr(bank.ledger, name), getattr(ledger_pb2, f"{name}Request")(**fields)
-        assert refused(lambda stub=stub, request=request: stub(request)).reason == "PROGRAM_TOO_OLD", name
-    assert refused(lambda: bank.bank.Transfer(in_yen)).reason == "PROGRAM_TOO_OLD"
-    assert refused(lambda: next(bank.watch(kinds=["open"]))).reason == "PROGRAM_TOO_OLD"
-    assert not node.requests
-    assert bank.transfer("a", "b", 1, "t").status == bank_pb2.COMMITTED_OK
-    assert len(bank.transfers("a", kinds=["transfer"]).transfers) == 1
-    assert [method for method, _ in node.requests] == [Method.SUBMIT_TRANSFERS, Method.LIST_TRANSFERS]

@@ -2,13 +2,10 @@
 
 from functools import partial
 
-import grpc
 import pytest
 
-from bankd.core.versions import TRANSACTIONS_SINCE
 from bankd.pb.ledger_pb2 import GetTurnoverRequest, ListAccountsRequest, SubmitTransactionsRequest, SumBalancesRequest
-from tests.server.gateway.harness.calls import Bank, refused
-from tests.server.gateway.harness.threaded import GatewayThread
+from tests.server.gateway.harness.calls import refused
 
 YEAR_2200_NS = 7_258_118_400 * 10**9
 JANUARY = {
@@ -39,19 +36,6 @@ def test_a_future_time_is_marked_and_an_impossible_moment_is_refused(bank, call,
     assert ask(make(at_ns=YEAR_2200_NS)).provisional
     assert refused(lambda: ask(make(at_ns=1_790_000_001))).reason == "TIME_NOT_NANOSECONDS"
     assert refused(lambda: ask(make(at_index=2**60))).reason == "NOT_APPLIED"
-
-
-def test_an_older_node_gets_no_moment_that_it_would_ignore(node):
-    node.reads = node.bank.version = TRANSACTIONS_SINCE - 1
-    with GatewayThread((node.address,)) as gateway, grpc.insecure_channel(gateway.address) as channel:
-        ledger = Bank(channel).ledger
-        refusals = [
-            refused(lambda: ledger.ListAccounts(ListAccountsRequest(at_ns=YEAR_2200_NS))),
-            refused(lambda: ledger.SumBalances(SumBalancesRequest(at_ns=YEAR_2200_NS))),
-            refused(lambda: ledger.SumBalances(SumBalancesRequest(at_index=1))),
-            refused(lambda: ledger.GetTurnover(GetTurnoverRequest(**JANUARY))),
-        ]
-    assert ({one.reason for one in refusals}, node.requests) == ({"PROGRAM_TOO_OLD"}, [])
 
 
 def test_turnover_by_value_date_has_what_was_dated_back_and_refuses_what_does_not_fit(bank, name):

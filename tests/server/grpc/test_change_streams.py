@@ -16,9 +16,7 @@ from bankd.types import (
     VELOCITY_LIMITS_MAX,
 )
 from bankd.wire.methods import Method
-from tests.client.older_server import ServerWithoutSuffixes
-from tests.server.gateway.harness.calls import Bank, change_request, unpack
-from tests.server.gateway.harness.threaded import GatewayThread
+from tests.server.gateway.harness.calls import change_request, unpack
 from tests.server.http2.http2_client import Client
 
 pytestmark = pytest.mark.slow
@@ -67,22 +65,6 @@ def test_a_watch_that_asks_for_suffixes_has_them_on_every_page(bank, name):
     watch.cancel()
     assert [names(page) for page in pages] == [[], [f"{name}-t0"], [f"{name}-t1"]]
     assert all(page.position[-15:].isalpha() for page in pages)
-
-
-def test_a_gateway_takes_suffixes_for_a_node_that_knows_none():
-    suffix = "-" + "b" * 15
-    with (
-        ServerWithoutSuffixes() as node,
-        GatewayThread((node.address,)) as gateway,
-        grpc.insecure_channel(gateway.address) as channel,
-    ):
-        bank = Bank(channel)
-        bank.create("a")
-        bank.submit([(tx_id, "a", "b", 1) for tx_id in ("t1", "t2")])
-        page = bank.changes(after=f"2_1{suffix}", with_suffix=True)
-        assert (names(page), page.position) == (["t2"], "2")
-        token = bank.transfers("a", limit=1).next_page_token
-        assert bank.transfers("a", page_token=token + suffix).transfers[0].client_tx_id == "t2"
 
 
 @pytest.mark.parametrize(

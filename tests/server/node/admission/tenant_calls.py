@@ -212,7 +212,7 @@ def _reads(t):
         (Method.GET_TRANSACTION, {"tx_id": "failed#1"}, "OTHER_LEG_REFUSED"),
         (Method.GET_TRANSACTION, {"tx_id": t + "legs"}, "CEILING_EXCEEDED"),
         (Method.GET_TRANSACTION, {"tx_id": t + "late"}, "named_hold"),
-        (Method.GET_TRANSACTION, {"tx_id": t + "longer"}, "EXTENSIONS_NOT_REQUESTED"),
+        (Method.GET_TRANSACTION, {"tx_id": t + "longer"}, "never_expires"),
         (Method.GET_TRANSACTION, {"tx_id": t + "longer", "with_extensions": True}, "never_expires"),
         (Method.GET_HOLD, {"hold": "out", "with_extensions": True}, t + "longer"),
         (Method.GET_HOLD, {"hold": "in", **STALE}, t + "part"),
