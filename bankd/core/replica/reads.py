@@ -27,7 +27,7 @@ Source: Ongaro's thesis (2014), 6.4.
 import heapq
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
-from typing import Final, assert_never
+from typing import Final
 
 import attrs
 
@@ -40,7 +40,7 @@ from bankd.core.replica import refusals
 from bankd.core.replica.effects import AnswerCall, ReadDone
 from bankd.core.replica.events import DigestCall, ReadCall, ReplyTo
 from bankd.errors import Refusal
-from bankd.types import AGE_UNKNOWN_MS, AtLeast, Bounded, Lease, Linearizable, LogIndex, NodeId, ReadMode, Stale
+from bankd.types import AGE_UNKNOWN_MS, AtLeast, Bounded, Linearizable, LogIndex, NodeId, ReadMode, Stale
 from bankd.values.classes import value_class
 
 NS_PER_MS: Final = 1_000_000
@@ -129,14 +129,12 @@ class Reads:
     def needs_round(self, mode: ReadMode, now_ns: int) -> bool:
         """Return whether a read of this kind would have to ask the leader now."""
         match mode:
-            case Linearizable() | Lease():
-                return True
             case Bounded(max_age_ms=max_age_ms):
                 return not self.is_within(max_age_ms, now_ns)
             case AtLeast() | Stale():
                 return False
-            case _:
-                assert_never(mode)
+            case _:  # linearizable
+                return True
 
     def begin(
         self, call: ReadCall | DigestCall, leader_id: NodeId | None, ledger: Ledger, now_ns: int, answer: AnswerCall

@@ -48,7 +48,6 @@ from bankd.types import (
     OPENING_ACCOUNT,
     ROW_ID_CONFLICT,
     ROW_MALFORMED,
-    Lease,
     LegKind,
     Linearizable,
     Reason,
@@ -200,7 +199,7 @@ def _call(number: int, record: Record, all_reads: bool) -> HistoryCall | None:
     if isinstance(operation, Balance | OutcomeOf):
         if result is None:
             return None
-        if not all_reads and not isinstance(operation.mode, Linearizable | Lease):
+        if not all_reads and not isinstance(operation.mode, Linearizable):
             return None
     if isinstance(operation, Move) and isinstance(result, Moved) and ROW_MALFORMED in result.statuses:
         well_formed = [row for row, status in enumerate(result.statuses) if status != ROW_MALFORMED]

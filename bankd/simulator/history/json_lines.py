@@ -59,7 +59,6 @@ from bankd.types import (
     TIME_NS_MAX,
     AtLeast,
     Bounded,
-    Lease,
     LegKind,
     LogIndex,
     ReadMode,
@@ -82,7 +81,7 @@ RESULTS: Final[Mapping[type[Operation], type[Result]]] = {
     Balance: BalanceFound,
     OutcomeOf: OutcomeFound,
 }
-PLAIN_MODES: Final[Mapping[str, ReadMode]] = {"linearizable": LINEARIZABLE, "lease": Lease(), "stale": Stale()}
+PLAIN_MODES: Final[Mapping[str, ReadMode]] = {"linearizable": LINEARIZABLE, "stale": Stale()}
 OUTCOMES: Final = frozenset(map(int, TransferStatus)) - {0}
 ROW_STATUSES: Final = OUTCOMES | {ROW_ID_CONFLICT, ROW_MALFORMED}
 # The largest batch takes 3.5 MiB, and JSON may write three bytes for each of them.

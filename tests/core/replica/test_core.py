@@ -20,7 +20,7 @@ from bankd.core.replica.proposing import GATHERED_WRITES_MAX
 from bankd.core.replica.writes import split_into_entries
 from bankd.errors import Code, Refusal, UnknownEntryVersion
 from bankd.status import LeadershipMoved
-from bankd.types import AtLeast, Bounded, Lease, Stale
+from bankd.types import AtLeast, Bounded, Stale
 from tests.core.replica.group import (
     ELECTION_TICKS,
     N1,
@@ -346,13 +346,13 @@ def test_bounded_read_whose_round_takes_too_long_to_be_applied_is_refused():
 
 
 @pytest.mark.parametrize("node", [N1, N2], ids=["leader", "follower"])
-def test_lease_read_is_answered_only_after_a_quorum_has_confirmed_the_leader(node):
+def test_linearizable_read_is_answered_only_after_a_quorum_has_confirmed_the_leader(node):
     group = led()
-    group.read(node, "confirmed", "a", mode=Lease())
+    group.read(node, "confirmed", "a")
     group.settle()
     assert group.answers["confirmed"] == ReadDone(NotFound(), 1, 0)
     group.cut.add(node)
-    group.read(node, "cut off", "a", mode=Lease())
+    group.read(node, "cut off", "a")
     group.settle()
     assert "cut off" not in group.answers
 

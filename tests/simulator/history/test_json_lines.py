@@ -42,7 +42,6 @@ from bankd.types import (
     AccountState,
     AtLeast,
     Bounded,
-    Lease,
     LegKind,
     LogIndex,
     Reason,
@@ -56,7 +55,7 @@ indexes = st.integers(min_value=1, max_value=2**63).map(LogIndex)
 clients = st.integers(min_value=1 - 2**127, max_value=2**127 - 1)
 accounts = st.text(max_size=5).map(AccountId)
 tx_ids = st.text(max_size=5).map(TxId)
-modes = st.sampled_from([LINEARIZABLE, Lease(), Stale(), Bounded(250), AtLeast(LogIndex(7))])
+modes = st.sampled_from([LINEARIZABLE, Stale(), Bounded(250), AtLeast(LogIndex(7))])
 rows = st.lists(st.tuples(tx_ids, accounts, accounts, numbers), min_size=1, max_size=4)
 fields_differing = st.lists(st.sampled_from(["from", "to", "amount"]), unique=True).map(tuple)
 reasons = st.sampled_from(Reason)
@@ -161,7 +160,7 @@ WRONG: list[tuple[object, str]] = [
      "operation.kind is 'pay', which is none of open, move, transaction, balance, outcome"),
     (GOOD | {"operation": READ | {"at_least": 3}}, "operation.at_least is not known"),
     (GOOD | {"operation": READ | {"read": "fresh"}},
-     "operation.read is 'fresh', which is none of linearizable, lease, stale, bounded, at_least"),
+     "operation.read is 'fresh', which is none of linearizable, stale, bounded, at_least"),
     (GOOD | {"operation": READ | {"read": "bounded"}}, "operation.max_age_ms is missing"),
     (GOOD | {"\x1b[2J\ud800": 1}, r"\u001b[2J\ud800 is not known"),
     (GOOD | {"result": {"found": True}}, "result.found can only be false: for what was found, give its fields instead"),

@@ -40,7 +40,7 @@ from bankd.simulator.history.records import (
     Transacted,
     transactions_of,
 )
-from bankd.types import ROW_ID_CONFLICT, AtLeast, Lease, Linearizable
+from bankd.types import ROW_ID_CONFLICT, AtLeast, Linearizable
 
 UNDECIDED: Final = -1  # in place of a log index: the answer records nothing, or does not say where
 
@@ -222,7 +222,7 @@ class Claims:
             self._decide(("transfer", operation.tx_id), decided, call, LONG_AGO)
             self._exact.append((2 * decided - 1, attrs.evolve(call, result=NotFound()), call))
             self._exact.append((2 * decided + 1, call, call))
-        elif index is not None or isinstance(mode, Linearizable | Lease):
+        elif index is not None or isinstance(mode, Linearizable):
             self._add_without_claim(call, call)
         else:
             self.unindexed += 1
