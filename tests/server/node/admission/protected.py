@@ -80,7 +80,9 @@ async def install(world, reads):
 
 
 async def wait_version(world, version):
-    await world.wait_until(lambda: all(world.node(node_id).members.cluster_version >= version for node_id in NODES))
+    await world.wait_until(
+        lambda: all(world.node(node_id).replica.raft.committed_version >= version for node_id in NODES)
+    )
 
 
 def submit(tx_id, *legs):
