@@ -21,6 +21,7 @@ EARLY_COMMIT = "526aefc54bddb7788a860d2400ebcae3ed382ea3"
 COMMIT_0_9_0 = "da7f1cd0a818b4a221006726fa4613be609fb8b9"
 COMMIT_0_10_0 = "f6ca0bd1c6275896a8b1fd9db06f55b75acd7d88"
 COMMIT_0_11_0 = "e529b8bfe9fb126cb22efe5d98401f196266a1a5"
+COMMIT_0_12_0 = "f217bfafb8c77fbc43e9e7b1209188e6ccb51118"
 COMMIT_0_8_0 = "71e8fdf0294797a7bb1a8c5b8d035296c23c6020"
 COMMIT_0_7_0 = "fb9751e536c1c8152877143e9ced9763a0e86988"
 COMMIT_0_6_0 = "50b3795ccbc5f6e3c5c895c4c14e66998b8b5f9d"
@@ -60,6 +61,12 @@ class Program:
         """Run Python with these arguments to its end; `options` are those of `subprocess.run`."""
         command = [*self.prefix, sys.executable, *map(str, arguments)]
         return subprocess.run(command, capture_output=True, text=True, timeout=120, **options)
+
+    def output(self, *arguments, **options):
+        """Like `run`, for a program that must succeed. Return what it has printed."""
+        ran = self.run(*arguments, **options)
+        assert ran.returncode == 0, ran.stdout + ran.stderr
+        return ran.stdout
 
 
 TODAY = Program(ROOT)
@@ -113,9 +120,15 @@ def release_0_8_0(tmp_path_factory):
     return unpack(tmp_path_factory.mktemp("release-0.8.0"), COMMIT_0_8_0)
 
 
-def unpack(directory, commit=COMMIT):
+@pytest.fixture(scope="session")
+def release_0_12_0(tmp_path_factory):
+    """Release 0.12.0, which writes cluster version 12. It is unpacked once for all tests of a process."""
+    return unpack(tmp_path_factory.mktemp("release-0.12.0"), COMMIT_0_12_0, "clients/typescript")
+
+
+def unpack(directory, commit=COMMIT, *more):
     check_marks("git and the history")
-    command = ["git", "-C", ROOT, "archive", "--format=zip", commit, "bankd", "bankctl", "docs", "README.md"]
+    command = ["git", "-C", ROOT, "archive", "--format=zip", commit, "bankd", "bankctl", "docs", "README.md", *more]
     archive = subprocess.run(command, capture_output=True)
     if archive.returncode:
         pytest.fail(
