@@ -25,14 +25,14 @@ __all__ = [
     "ArchiveUnreachable", "ArchiveUnusable", "BackupBehind", "BankError", "BankReplaced", "CannotEmbed",
     "CeilingExceeded", "CertificateUnusable", "CheckFailed", "Code", "ConfigInvalid", "CurrencyExists",
     "CurrencyMismatch", "DataDirForeign", "DataDirLocked", "DataDirUnusable", "DeadlineExceeded", "DiskFailed",
-    "DiskFull", "Exit", "FileUnusable", "HandshakeRefused", "HoldExceeded", "HoldNotFound", "HoldNotOpen", "IdConflict",
-    "InsufficientFunds", "InvalidAccount", "InvalidArgument", "InvalidReversal", "JoinRefused", "Json", "Limit",
-    "LimitExceeded", "LimitUse", "LogDamaged", "MomentNotFound", "MustJoin", "MustRefill", "MustRestart", "NoBackup",
-    "NoSources", "NodeCopied", "NodeError", "NodeRemoved", "NotATransfer", "NotAllowed", "NotFound", "OtherLegRefused",
-    "OutOfMemory", "OutcomeUnknown", "Overloaded", "PeriodClosed", "PeriodNotOver", "ProtocolError", "Refusal",
-    "SnapshotNotFound", "SourcesClosed", "TlsFailed", "TooManyCurrencies", "TooManyHoldExtensions", "TooManyHoldParts",
-    "TooManyHolds", "TooManyLabels", "TransferNotFound", "TransferRefused", "Unavailable", "UnknownCurrency",
-    "UnknownEntryVersion", "VelocityExceeded", "json_result", "without_tokens",
+    "DiskFull", "Error", "Exit", "FileUnusable", "HandshakeRefused", "HoldExceeded", "HoldNotFound", "HoldNotOpen",
+    "IdConflict", "InsufficientFunds", "InvalidAccount", "InvalidArgument", "InvalidReversal", "JoinRefused", "Json",
+    "Limit", "LimitExceeded", "LimitUse", "LogDamaged", "MomentNotFound", "MustJoin", "MustRefill", "MustRestart",
+    "NoBackup", "NoSources", "NodeCopied", "NodeError", "NodeRemoved", "NotATransfer", "NotAllowed", "NotFound",
+    "OtherLegRefused", "OutOfMemory", "OutcomeUnknown", "Overloaded", "PeriodClosed", "PeriodNotOver", "ProtocolError",
+    "Refusal", "SnapshotNotFound", "SourcesClosed", "TlsFailed", "TooManyCurrencies", "TooManyHoldExtensions",
+    "TooManyHoldParts", "TooManyHolds", "TooManyLabels", "TransferNotFound", "TransferRefused", "Unavailable",
+    "UnknownCurrency", "UnknownEntryVersion", "VelocityExceeded", "json_result", "without_tokens",
 ]  # fmt: skip
 
 _IDS_OF_WRITES: Final = ("client_tx_id", "request_id")  # keys of metadata
@@ -155,7 +155,7 @@ def _limit_use(metadata: Mapping[str, str]) -> LimitUse | None:
 
 
 @json_result
-class BankError(Exception):
+class BankError(Error):
     """A call of a client failed. The message is for people.
 
     Programs use the class, the gRPC `code`, and the `reason`, such as "INSUFFICIENT_FUNDS". `retryable` says whether
@@ -216,18 +216,15 @@ class NotFound(BankError):
 
 
 class AccountNotFound(NotFound):
-    """A read named an account that does not exist as of its index.
-
-    `except AccountNotFound` also catches `TransferNotFound` and `HoldNotFound`. Catch those first, or test `reason`.
-    """
+    """A read named an account that does not exist as of its index. A write raises `InvalidAccount` instead."""
 
 
-class TransferNotFound(AccountNotFound):
-    """No transfer or transaction has this id. It is also an `AccountNotFound`."""
+class TransferNotFound(NotFound):
+    """No transfer or transaction has this id."""
 
 
-class HoldNotFound(AccountNotFound):
-    """No hold has this id. It is also an `AccountNotFound`."""
+class HoldNotFound(NotFound):
+    """No hold has this id."""
 
 
 class AccountExists(BankError):
@@ -293,14 +290,17 @@ class InsufficientFunds(TransferRefused):
 
 
 class InvalidAccount(TransferRefused):
-    """An account does not exist. Subclasses stand for other refusals with the status COMMITTED_INVALID_ACCOUNT."""
+    """The write named an account that it cannot use. Without a subclass, that account does not exist.
+
+    The subclasses are for an account that is closed, or that has another currency.
+    """
 
 
 class LimitExceeded(TransferRefused):
-    """A refusal with the status COMMITTED_LIMIT_EXCEEDED. Without a subclass: a balance would overflow 64 bits.
+    """The write would have exceeded a limit. Without a subclass, a balance would have overflowed 64 bits.
 
-    `except LimitExceeded` catches much more than limits, such as `AccountFrozen`, `PeriodClosed`, `UnknownCurrency` and
-    `HoldNotOpen`. Catch `TransferRefused` for any refusal, or the class of one cause, such as `VelocityExceeded`.
+    The subclasses are for a ceiling, a velocity limit, and the bank's limits on the number of holds, labels and
+    currencies. The status COMMITTED_LIMIT_EXCEEDED is wider: other refusals have it too, such as `AccountFrozen`.
     """
 
 
@@ -323,14 +323,14 @@ class CurrencyMismatch(InvalidAccount):
     """One of the two accounts does not have the transfer's currency, which is the default currency if it names none."""
 
 
-class AccountFrozen(LimitExceeded):
+class AccountFrozen(TransferRefused):
     """The source's state does not allow debits, or the target's state does not allow credits.
 
     `metadata["account"]` names the account, if the client could read it.
     """
 
 
-class AccountExpired(LimitExceeded, InsufficientFunds):
+class AccountExpired(InsufficientFunds):
     """The `spend_until` of the source had passed, so it had nothing `available`."""
 
 
@@ -366,11 +366,11 @@ class CeilingExceeded(LimitExceeded):
         return int(self.metadata["needed"])
 
 
-class OtherLegRefused(LimitExceeded):
+class OtherLegRefused(TransferRefused):
     """This leg had no effect, because another leg of its transaction was refused. This error is never raised."""
 
 
-class CheckFailed(LimitExceeded):
+class CheckFailed(TransferRefused):
     """A `check` leg failed. `found` is the balance or available amount that was outside its limits, in minor units."""
 
     @property
@@ -378,11 +378,11 @@ class CheckFailed(LimitExceeded):
         return int(self.metadata["available"])
 
 
-class AccountTaken(LimitExceeded, AccountExists):
+class AccountTaken(TransferRefused, AccountExists):
     """An `open` leg named an account that exists already."""
 
 
-class AccountNotEmpty(LimitExceeded):
+class AccountNotEmpty(TransferRefused):
     """The account cannot be closed, because its balance is not 0, or because a hold from or to it has not ended."""
 
 
@@ -390,11 +390,11 @@ class TooManyLabels(LimitExceeded):
     """After an update, an account would have had more than 16 labels, or more than 512 bytes of them."""
 
 
-class UnknownCurrency(LimitExceeded):
+class UnknownCurrency(TransferRefused):
     """An `open` leg named a currency that the bank does not have."""
 
 
-class CurrencyExists(LimitExceeded):
+class CurrencyExists(TransferRefused):
     """The bank already has this currency code with other settings, or the default currency already has another code."""
 
 
@@ -402,7 +402,7 @@ class TooManyCurrencies(LimitExceeded):
     """The bank has 1,000 currencies, which is the limit."""
 
 
-class HoldNotOpen(LimitExceeded):
+class HoldNotOpen(TransferRefused):
     """The `hold` has ended, is past its expiry, was never placed, or has other accounts. `get_hold` says which."""
 
     @property
@@ -410,7 +410,7 @@ class HoldNotOpen(LimitExceeded):
         return self.metadata["hold"]
 
 
-class HoldExceeded(LimitExceeded):
+class HoldExceeded(TransferRefused):
     """A capture or a release asked for more than its hold has.
 
     `needed` was asked for, but the hold had only `held` left (both in minor units). The hold is still open.
@@ -437,11 +437,11 @@ class TooManyHoldExtensions(LimitExceeded):
     """The hold has had 100 extensions, which is the limit. It is still open, and can be captured or released."""
 
 
-class PeriodClosed(LimitExceeded):
+class PeriodClosed(TransferRefused):
     """The value date is in a closed period. Send the payment again with a later value date and a new id."""
 
 
-class PeriodNotOver(LimitExceeded):
+class PeriodNotOver(TransferRefused):
     """The day cannot be closed before it has ended in every time zone, which is at 12:00 UTC on the next day."""
 
 

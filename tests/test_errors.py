@@ -1,4 +1,4 @@
-"""Errors on their way to another process."""
+"""What an `except` clause catches, and errors on their way to another process."""
 
 import copy
 import json
@@ -38,6 +38,33 @@ def every_error():
             yield MADE_IN_THEIR_OWN_WAY[name]()
         else:
             yield kind(REFUSAL if issubclass(kind, BankError | HandshakeRefused) else "what went wrong")
+
+
+def caught_by(parent):
+    return {type(error).__name__ for error in every_error() if isinstance(error, parent)} - {parent.__name__}
+
+
+@pytest.mark.parametrize(
+    ("parent", "children"),
+    [
+        (
+            errors.LimitExceeded,
+            "CeilingExceeded VelocityExceeded "
+            "TooManyCurrencies TooManyHolds TooManyHoldExtensions TooManyHoldParts TooManyLabels",
+        ),
+        (errors.AccountNotFound, ""),
+        (errors.NotFound, "AccountNotFound HoldNotFound SnapshotNotFound TransferNotFound"),
+        (errors.InvalidAccount, "AccountClosed CurrencyMismatch SourcesClosed"),
+        (errors.InsufficientFunds, "AccountExpired NoSources SourcesClosed"),
+    ],
+)
+def test_parent_catches_only_what_its_name_says(parent, children):
+    assert caught_by(parent) == set(children.split())
+
+
+def test_error_catches_both_families_and_bank_error_no_write_that_stands():
+    assert caught_by(errors.Error) == {"BankError", "NodeError", *caught_by(BankError), *caught_by(errors.NodeError)}
+    assert "BackupBehind" not in caught_by(BankError)
 
 
 @pytest.mark.parametrize("error", list(every_error()), ids=lambda error: type(error).__name__)

@@ -77,8 +77,10 @@ class BankOperations(Client, Protocol):
           InsufficientFunds: the source has too little money that is not reserved by holds. The id is used up.
           InvalidAccount: one of the accounts does not exist, is closed (`AccountClosed`), or has another currency
             (`CurrencyMismatch`). The id is used up.
-          LimitExceeded: an account is frozen (`AccountFrozen`), the target would pass its ceiling (`CeilingExceeded`),
-            a velocity limit refuses (`VelocityExceeded`), or a balance would not fit in 64 bits. The id is used up.
+          LimitExceeded: the target would pass its ceiling (`CeilingExceeded`), a velocity limit refuses
+            (`VelocityExceeded`), or a balance would not fit in 64 bits. The id is used up.
+          TransferRefused: another rule refuses, as for a frozen account (`AccountFrozen`) or a value date in a closed
+            period (`PeriodClosed`). The id is used up. This is also the parent of the three errors above.
           IdConflict: the id is recorded with other fields. That first outcome stands.
           OutcomeUnknown: no response came, and the money may have moved. Send the transfer again with the same id,
             which is in the error's `tx_id`.

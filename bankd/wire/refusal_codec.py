@@ -23,6 +23,7 @@ _ERROR_BY_REASON: Final[Mapping[str, type[BankError]]] = {
     "LIMIT_EXCEEDED": errors.LimitExceeded,
     "INVALID_REVERSAL": errors.InvalidReversal,
     "NOT_A_TRANSFER": errors.NotATransfer,
+    "ACCOUNT_NOT_FOUND": errors.AccountNotFound,
     "TRANSFER_NOT_FOUND": errors.TransferNotFound,
     "HOLD_NOT_FOUND": errors.HoldNotFound,
     "SNAPSHOT_NOT_FOUND": errors.SnapshotNotFound,
@@ -61,7 +62,7 @@ _ERROR_OF_PREFIX: Final[Mapping[str, type[BankError]]] = {
 _ERROR_BY_CODE: Final[Mapping[Code, type[BankError]]] = {
     Code.INVALID_ARGUMENT: errors.InvalidArgument,
     Code.DEADLINE_EXCEEDED: errors.DeadlineExceeded,
-    Code.NOT_FOUND: errors.AccountNotFound,
+    Code.NOT_FOUND: errors.NotFound,
     Code.ALREADY_EXISTS: errors.AccountExists,
     Code.PERMISSION_DENIED: errors.NotAllowed,
     Code.RESOURCE_EXHAUSTED: errors.Overloaded,

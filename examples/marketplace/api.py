@@ -18,7 +18,7 @@ from .schemas import Currency, Month, Name, Receipt, minor, text
 
 STATUS_CODES: dict[type[Exception], int] = {
     errors.TransferRefused: 402,  # The refusal is recorded, so a new try needs a new key.
-    errors.AccountNotFound: 404,
+    errors.NotFound: 404,
     payments.NotFound: 404,
     errors.AccountTaken: 409,
     errors.IdConflict: 409,  # The key was used for another request.

@@ -6,13 +6,14 @@ from bankd.errors import BankError, Code, Exit, Refusal
 from bankd.wire.schemas import too_low
 
 TABLE = [
-    (errors.InsufficientFunds, Exit.REFUSED),
-    (errors.InvalidAccount, Exit.REFUSED),
-    (errors.InvalidReversal, Exit.REFUSED),
-    (errors.LimitExceeded, Exit.REFUSED),
     (errors.TransferRefused, Exit.REFUSED),
     (errors.AccountExists, Exit.REFUSED),
-    *((kind, Exit.REFUSED) for kind in errors.InvalidAccount.__subclasses__() + errors.LimitExceeded.__subclasses__()),
+    *(
+        (kind, Exit.REFUSED)
+        for parent in (errors.TransferRefused, errors.InvalidAccount, errors.LimitExceeded)
+        for kind in parent.__subclasses__()
+    ),
+    (errors.AccountExpired, Exit.REFUSED),
     (errors.SourcesClosed, Exit.REFUSED),
     (errors.InvalidArgument, Exit.USAGE),
     (errors.NoSources, Exit.USAGE),

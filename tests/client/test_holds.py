@@ -224,7 +224,7 @@ def test_every_reason_of_holds_has_a_class_of_its_own():
     reasons = [reason.name for reason in Reason if reason >= Reason.HOLD_NOT_OPEN]
     kinds = [type(to_error(errors.Refusal(errors.Code.FAILED_PRECONDITION, name, ""))) for name in reasons]
     assert [kind.__name__ for kind in kinds] == [name.title().replace("_", "") for name in reasons]
-    assert all(issubclass(kind, errors.LimitExceeded) for kind in kinds)
+    assert all(issubclass(kind, errors.TransferRefused) for kind in kinds)
 
 
 @pytest.mark.parametrize(

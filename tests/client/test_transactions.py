@@ -146,10 +146,10 @@ def test_refusal_names_the_leg_and_the_cause_and_nothing_moves(bank, steps, kind
 
 
 @pytest.mark.parametrize("reason", [reason for reason in Reason if reason > Reason.INVALID_REVERSAL])
-def test_each_new_reason_has_a_subclass_of_the_error_of_its_status(reason):
+def test_each_new_reason_has_a_subclass_of_transfer_refused(reason):
     error = to_error(errors.Refusal(errors.Code.FAILED_PRECONDITION, reason.name, ""))
-    is_account = reason.status is TransferStatus.COMMITTED_INVALID_ACCOUNT
-    assert type(error).__bases__[0] is (errors.InvalidAccount if is_account else errors.LimitExceeded)
+    assert errors.TransferRefused in type(error).__mro__[1:]
+    assert isinstance(error, errors.InvalidAccount) == (reason.status is TransferStatus.COMMITTED_INVALID_ACCOUNT)
 
 
 def test_id_conflict_names_the_leg_that_differs(bank):
@@ -332,10 +332,9 @@ def test_chargeback_is_forced_and_has_a_value_date(bank, method, paid):
 
 
 @pytest.mark.parametrize("method", ["reverse", "reverse_transaction"])
-def test_refund_of_an_unknown_id_is_about_the_transfer_and_released_handlers_catch_it(bank, method):
-    with pytest.raises(errors.AccountNotFound) as missing:
+def test_refund_of_an_unknown_id_is_about_the_transfer(bank, method):
+    with pytest.raises(errors.TransferNotFound):
         getattr(bank, method)("unknown")
-    assert type(missing.value) is errors.TransferNotFound
 
 
 # Accounts

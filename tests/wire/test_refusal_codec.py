@@ -30,6 +30,7 @@ def test_unknown_code_reads_as_unknown_and_keeps_its_number(number):
         (Code.INVALID_ARGUMENT, "AMOUNT_NOT_POSITIVE", errors.InvalidArgument),
         (Code.NOT_FOUND, "ACCOUNT_NOT_FOUND", errors.AccountNotFound),
         (Code.NOT_FOUND, "TRANSFER_NOT_FOUND", errors.TransferNotFound),
+        (Code.NOT_FOUND, "OF_A_LATER_RELEASE", errors.NotFound),
         (Code.ALREADY_EXISTS, "ID_CONFLICT", errors.IdConflict),
         (Code.ALREADY_EXISTS, "ACCOUNT_EXISTS", errors.AccountExists),
         (Code.UNAVAILABLE, "NOT_LEADER", errors.Unavailable),

@@ -18,6 +18,7 @@ from bankd.errors import (
     InvalidArgument,
     InvalidReversal,
     LimitExceeded,
+    TransferNotFound,
     OutcomeUnknown,
     Refusal,
     Unavailable,
@@ -122,7 +123,7 @@ async def test_transfer_is_reversed_once_also_if_the_call_is_repeated(client, se
     with pytest.raises(InvalidReversal) as refused:
         await client.reverse("t", 1, tx_id="too much")
     assert refused.value.left == 0
-    with pytest.raises(AccountNotFound, match="'unknown' is not committed"):
+    with pytest.raises(TransferNotFound, match="'unknown' is not committed"):
         await client.reverse("unknown")
 
 

@@ -49,7 +49,7 @@ def test_account_has_nothing_available_from_its_end_on_until_that_is_moved_or_re
     assert balance.to_dict().items() >= {"expired": True, "available": "0"}.items()
     with pytest.raises(errors.AccountExpired, match="ann:winter could no longer be spent") as raised:
         bank.transfer("ann:winter", "shop", 4)
-    assert isinstance(raised.value, errors.LimitExceeded)
+    assert isinstance(raised.value, errors.InsufficientFunds)
     assert (raised.value.available, raised.value.shortfall) == (0, 4)
     for end, found, written in [(MARCH, MARCH, "2026-03-01T00:00:00.000000000Z"), (NEVER, None, "none")]:
         [row] = bank.update_account("ann:winter", spend_until=end).legs
