@@ -197,10 +197,10 @@ def spend(
 
     Each source gives what it has available, until the amount is reached. If there are several sources, a source that is
     closed or past its `spend_until` gives nothing. If all sources together have too little, the transaction is refused.
-    `AtMost` caps a source. If `sources` is a dict, only its keys are used: its values are neither caps nor shares. Keep
-    the legs together and in order.
+    `AtMost` caps a source. Keep the legs together and in order.
 
     Raises:
+      TypeError: `sources` is a dict. Write a cap as `AtMost(account, amount)`.
       InvalidArgument: there is no source.
     """
     values = notes(memo, reference, value_date) | _non_empty(currency=text("currency", currency))
@@ -250,8 +250,6 @@ def waterfall(
     Raises:
       InvalidArgument: there is no target.
     """
-    if isinstance(targets, Mapping):  # Its amounts would be ignored, and the first account might get everything.
-        raise TypeError(f"targets must be a list, not {type(targets).__name__}: write a cap as AtMost(account, amount)")
     values = notes(memo, reference, value_date) | _non_empty(currency=text("currency", currency))
     if flag("up_to", up_to):
         values |= {"up_to": True, "to_ceiling": True}
@@ -518,6 +516,8 @@ def _with_caps(noun: str, given: Iterable[TextLike | AtMost], example: str) -> l
 
     `noun` and `example` are for error messages.
     """
+    if isinstance(given, Mapping):  # Its amounts would be ignored, and the first account might pay or get everything.
+        raise TypeError(f"{noun}s must be a list, not {type(given).__name__}: write a cap as AtMost(account, amount)")
     if isinstance(given, str | bytes | set | frozenset) or not hasattr(given, "__iter__"):
         raise TypeError(f"{noun}s must be a list such as {example}, not {type(given).__name__}")
     accounts = []

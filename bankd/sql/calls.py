@@ -37,7 +37,8 @@ class Call:
 def spend(sources: Prefix, target: TextLike, amount: IntLike, *, currency: str = "") -> Call:
     """Pay `amount` minor units to `target` from the accounts with a prefix. For a list, use `legs.spend`."""
     if not isinstance(sources, Prefix):
-        raise TypeError(f"sources must be a Prefix, not {type(sources).__name__} (for a list, use the module legs)")
+        advice = "for a list, use the module legs, and write a cap as AtMost(account, amount)"
+        raise TypeError(f"sources must be a Prefix, not {type(sources).__name__} ({advice})")
     target, amount, currency = text("target", target), money("amount", amount), text("currency", currency)
     prefix = identifier("prefix", sources.prefix)
     arguments = {"name": "spend", "prefix": prefix, "target": target, "amount": amount, "currency": currency}

@@ -186,6 +186,7 @@ def test_wrong_arguments_are_refused_and_store_nothing(app, ledger):
         (ValueError, "sets the label", lambda: app.promise("a", labels={"bankd.outbox": "other"})),
         (TypeError, "must be a Session", lambda: app.add(app.observer, [legs.open("dee")], tx_id="a")),
         (TypeError, "must be a Prefix", lambda: calls.spend(["ann"], "bob", 1)),
+        (TypeError, "AtMost", lambda: calls.reserve({"ann": 1}, "bob", 1)),
         (errors.InvalidArgument, "amount", lambda: app.promise("a", calls.reverse_transaction("b", amount=0))),
         (ValueError, "no on_done handler", lambda: app.outbox.adopt("a", then="only-refused")),
         (TypeError, "takes other outboxes", lambda: app.outbox.resend("game")),

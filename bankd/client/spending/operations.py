@@ -70,7 +70,7 @@ class SpendingOperations(Client, Protocol):
         `sources` is a list of accounts, or a `Prefix`. A `Prefix` costs an extra read. Each source gives what it has
         available, until the amount is reached. The transaction has a leg for each source, whose `amount` says what it
         gave. `currency` works as in `legs.transfer`, and the other arguments as in `submit`. `timeout_s` is for all
-        steps. In the list, `AtMost` caps what one source gives. If you pass a dict, only its keys are used.
+        steps. In the list, `AtMost` caps what one source gives. A dict raises `TypeError`.
 
         A repeated call with the same `tx_id` gets the first response, and moves nothing. That also holds if a `Prefix`
         selects other accounts by then.

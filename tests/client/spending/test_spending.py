@@ -143,6 +143,14 @@ def test_invalid_call_leaves_its_id_unused(bank, sources, amount, error, words):
     assert bank.get_transaction("t") is None
 
 
+@pytest.mark.parametrize("method", ["spend", "try_spend", "reserve"])
+def test_dict_of_sources_is_refused_because_its_amounts_would_be_ignored(bank, method):
+    for call in (getattr(bank, method), getattr(legs, method.removeprefix("try_"))):
+        with pytest.raises(TypeError, match="not dict: write a cap as AtMost"):
+            call({"ann:paid": 1, "ann:winter": 5}, "shop", 6)
+    assert bank.get_balance("ann:paid").available == 100
+
+
 def test_empty_prefix_is_refused():
     with pytest.raises(ValueError, match="every account of the bank"):
         Prefix("")
