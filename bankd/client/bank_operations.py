@@ -119,8 +119,8 @@ class BankOperations(Client, Protocol):
     ) -> Transfer:
         """Move money as `transfer` does, but return a failure in `Transfer.error` instead of raising it.
 
-        Test the result's `ok`. Do not write `if result:`, which is true even after a failure, and then gives a
-        RuntimeWarning.
+        The result is true only if it is `ok`. If its `error` is an `OutcomeUnknown`, it is false, but the money may
+        have moved.
 
         Raises:
           InvalidArgument: the transfer is invalid whatever the ledger holds, and its id stays unused.

@@ -18,7 +18,6 @@ from bankd.client.core.pending import ClientCall
 from bankd.client.operations import Client, countdown, mode_of, run
 from bankd.client.results import Account, Transfer, TransferRequest
 from bankd.client.sending.explanations import explain
-from bankd.client.toolkit.answers import warn_of_truth
 from bankd.client.toolkit.argument_types import IntLike
 from bankd.client.toolkit.arguments import whole
 from bankd.client.transaction_results import Transaction, TransactionRequest
@@ -50,10 +49,12 @@ class DryRunResult:
     denied: bool = False  # the caller lacks the permissions for some writes; the results ignore that
 
     def __bool__(self) -> bool:
-        """Return True, with a RuntimeWarning if one of the writes would fail."""
-        if self.denied or any(isinstance(one, BankError) or getattr(one, "error", None) for one in self.results):
-            warn_of_truth("a write of this dry run would fail", "`.denied` and each of `.results`")
-        return True
+        return self.ok
+
+    @property
+    def ok(self) -> bool:
+        """Whether the caller may send all writes, and all would take effect. The result is true only if it is `ok`."""
+        return not self.denied and not any(isinstance(one, BankError) or not one for one in self.results)
 
 
 class DryRunOperations(Client, Protocol):

@@ -1,9 +1,7 @@
 """Define `Page`, the base class of the results of paginated calls, such as `AccountsPage` and `TransfersPage`."""
 
 from collections.abc import Iterator
-from typing import ClassVar, Generic, TypeVar
-
-from bankd.client.toolkit.answers import warn_of_truth
+from typing import TYPE_CHECKING, ClassVar, Generic, TypeVar
 
 T = TypeVar("T")
 
@@ -13,6 +11,11 @@ class Page(Generic[T]):
 
     __slots__ = ()
     _ITEMS: ClassVar[str]  # the name of the field with the items
+
+    if TYPE_CHECKING:  # Each subclass has `more`, as a field or as a property.
+
+        @property
+        def more(self) -> bool: ...
 
     def __iter__(self) -> Iterator[T]:
         yield from getattr(self, self._ITEMS)
@@ -25,11 +28,9 @@ class Page(Generic[T]):
         return len(getattr(self, self._ITEMS))
 
     def __bool__(self) -> bool:
-        """Return True, with a RuntimeWarning if the page is empty.
+        """Return whether the page has items, or another page follows.
 
-        Applications use `if page:` to test for None, so an empty page must stay true. The warning is for a caller that
-        expects an empty page to be false, like an empty list.
+        A search that stops early may return an empty page. If that page were false, `if not page: break` would miss the
+        rest of the list.
         """
-        if len(self) == 0:
-            warn_of_truth("this list is empty", "`len(page)`")
-        return True
+        return len(self) > 0 or self.more

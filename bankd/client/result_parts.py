@@ -3,8 +3,8 @@
 Results are frozen attrs classes (results.py). The helpers do four jobs:
 
 - `Fields` is an immutable dict for labels and settings.
-- `error_comparison_key`, `reason_of` and `warn_if_failed_write` interpret the `status` and the `error` of a write. The
-  status is the coarse outcome, such as COMMITTED_INVALID_ACCOUNT. The error has the precise reason, such as
+- `error_comparison_key`, `reason_of` and `is_refusal_that_was_read` interpret the `status` and the `error` of a write.
+  The status is the coarse outcome, such as COMMITTED_INVALID_ACCOUNT. The error has the precise reason, such as
   ACCOUNT_CLOSED.
 - `fast_constructor` and `unfrozen_subclass` let the decoders of responses build results quickly.
 - `without_none` and the functions that end in `_json` build parts of what `to_dict` returns.
@@ -18,7 +18,6 @@ import attrs
 
 from bankd.base.text.times import rfc3339
 from bankd.client.core.arguments import NEVER
-from bankd.client.toolkit.answers import warn_of_truth
 from bankd.client.toolkit.arguments import moment
 from bankd.errors import BankError, TransferRefused
 from bankd.types import DEFAULT_CURRENCY, NO_CEILING, NO_FLOOR, Reason, TransferStatus
@@ -68,19 +67,17 @@ def error_comparison_key(error: BankError | None) -> str | None:
 
 # The name of an attribute that core/records.py sets on the `error` in the response to a refused write. The marker
 # cannot be a field of the result, because the response must equal the same transfer when it is read from the history.
+# Stored pickles have this name.
 REFUSED_WRITE_MARKER: Final = "_of_write"
 
 
-def warn_if_failed_write(status: TransferStatus, error: BankError | None) -> None:
-    """Warn if a result belongs to a failed write. The results call this from `__bool__`.
+def is_refusal_that_was_read(status: TransferStatus, error: BankError | None) -> bool:
+    """Return whether a result is a refusal from the history, and not the response to the refused write.
 
-    A result is always true, so `if bank.try_transfer(...):` would mistake a failure for a success. But after a read,
-    `if result:` is a correct test for None. So a refused transfer that was read from the history does not warn: its
-    status is not UNKNOWN, and its error lacks `REFUSED_WRITE_MARKER`.
+    Such a result is true, because `if bank.get_transaction(tx_id):` asks whether the id is recorded. The response to
+    the write is false, because `if bank.try_transfer(...):` asks whether the money has moved.
     """
-    if error is not None and (status is TransferStatus.UNKNOWN or hasattr(error, REFUSED_WRITE_MARKER)):
-        # The stack level skips `warn_of_truth`, this function and `__bool__`, and so names the application's line.
-        warn_of_truth(f"this write is not ok ({error.reason})", "`.ok`", stacklevel=4)
+    return status is not TransferStatus.UNKNOWN and error is not None and not hasattr(error, REFUSED_WRITE_MARKER)
 
 
 # Each recorded status has a `Reason` with the same number.

@@ -25,9 +25,9 @@ from bankd.client.result_parts import (
     currency_json,
     error_comparison_key,
     fast_constructor,
+    is_refusal_that_was_read,
     reason_of,
     setting_json,
-    warn_if_failed_write,
     without_none,
 )
 from bankd.client.toolkit.answers import use_json
@@ -85,6 +85,8 @@ class Transfer:
 
     In an extension of a hold, `asked` is the amount that was added. If the extension named an expiry, the hold lasts at
     least until the extension's `expires_at`.
+
+    The result of a write is true only if it is `ok`. A result that was looked up is always true, even for a refusal.
 
     `repeated` can be false after a lost answer, so it must not decide whether to ship an order.
     """
@@ -150,9 +152,7 @@ class Transfer:
     named_hold: str = ""  # the id of the hold that it named, if it took nothing from that hold
 
     def __bool__(self) -> bool:
-        """Return True, with a RuntimeWarning if this is the result of a write that is not `ok`."""
-        warn_if_failed_write(self.status, self.error)
-        return True
+        return self.ok or is_refusal_that_was_read(self.status, self.error)
 
     @property
     def ok(self) -> bool:
@@ -365,7 +365,8 @@ class ChangesPage(Page[Change]):
     The next page begins after `position`. That is the position of the last change or, if there are no more yet, the end
     of what the node has looked at. If `more` is true, the next page can be read at once, even if this one is empty.
 
-    A page has a `rollback` if a restore has gone back to before the position that was asked for.
+    A page has a `rollback` if a restore has gone back to before the position that was asked for. An empty page is
+    false, unless it has `more` or a `rollback`.
     """
 
     _ITEMS = "changes"
@@ -376,6 +377,9 @@ class ChangesPage(Page[Change]):
     index: int
     age_ms: int
     rollback: Rollback | None = None
+
+    def __bool__(self) -> bool:
+        return super().__bool__() or self.rollback is not None
 
     def to_dict(self) -> Json:
         """Return the fields ready for JSON, in the shape of `bankctl -o json`."""

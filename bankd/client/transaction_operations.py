@@ -71,8 +71,8 @@ class TransactionOperations(Client, Protocol):
     ) -> Transaction:
         """Make a transaction as `submit` does, but return a failure in `Transaction.error` instead of raising it.
 
-        Test the result's `ok`. Do not write `if result:`, which is true even after a failure, and then gives a
-        RuntimeWarning.
+        The result is true only if it is `ok`. If its `error` is an `OutcomeUnknown`, it is false, but the money may
+        have moved.
 
         Raises:
           InvalidArgument: the transaction is invalid whatever the ledger holds, and its id stays unused.

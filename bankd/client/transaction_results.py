@@ -17,8 +17,8 @@ from bankd.client.result_parts import (
     error_comparison_key,
     fast_constructor,
     holds_json,
+    is_refusal_that_was_read,
     reason_of,
-    warn_if_failed_write,
     without_none,
 )
 from bankd.client.results import Account, Transfer
@@ -59,6 +59,8 @@ class Transaction:
     number `leg`, an id conflict, or the failure that prevented a response. Without a recorded outcome, the status is
     UNKNOWN.
 
+    The result of a write is true only if it is `ok`. A result that was looked up is always true, even for a refusal.
+
     `repeated` can be false after a lost answer, so it must not decide whether to ship an order.
     """
 
@@ -77,9 +79,7 @@ class Transaction:
     repeated: bool = attrs.field(default=False, eq=False)  # the id was recorded before, and nothing moved now
 
     def __bool__(self) -> bool:
-        """Return True, with a RuntimeWarning if this is the result of a write that is not `ok`."""
-        warn_if_failed_write(self.status, self.error)
-        return True
+        return self.ok or is_refusal_that_was_read(self.status, self.error)
 
     @property
     def ok(self) -> bool:

@@ -24,7 +24,6 @@ from typing import Final
 import attrs
 
 from bankd.client import LINEARIZABLE, Account
-from bankd.client.toolkit.answers import warn_of_truth
 from bankd.temporal.clusters import Clusters, Payment, credit_id, parse_settlement_account, settlement_account
 from bankd.temporal.steps import Step
 from bankd.types import LegKind
@@ -92,14 +91,11 @@ class Reconciliation:
     under_way: tuple[UnderWay, ...]
 
     def __bool__(self) -> bool:
-        """Always return True, and emit a RuntimeWarning if there is a difference. Test `ok` instead."""
-        if not self.ok:
-            warn_of_truth("this reconciliation has found a difference", "`.ok`")
-        return True
+        return self.ok
 
     @property
     def ok(self) -> bool:
-        """Whether no settlement has a difference."""
+        """Whether no settlement has a difference. The result is true only if it is `ok`."""
         return not any(settlement.difference for settlement in self.settlements)
 
     def to_dict(self) -> Json:

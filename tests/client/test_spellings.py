@@ -52,15 +52,6 @@ def test_page_token_continues_a_list_that_began_after_an_id(bank):
     assert [account.account for account in (*first, *second)] == ["bob", "eve"]
 
 
-@pytest.mark.parametrize("items", [*LISTS, "changes"])
-def test_empty_page_is_true_and_warns_at_the_line_that_tests_it(bank, items):
-    page = bank.list_accounts(prefix="x") if items == "accounts" else getattr(bank, f"list_{items}")()
-    assert (len(page), list(page), page.more) == (0, [], False)
-    with pytest.warns(RuntimeWarning, match=r"empty.*len\(page\)") as warned:
-        assert page
-    assert [warning.filename for warning in warned] == [__file__]
-
-
 @pytest.mark.parametrize("settings", [{}, {"floor": -5}])
 def test_both_names_of_the_key_open_an_account_once(bank, settings):
     assert not bank.create_account("new", tx_id="key", **settings).repeated

@@ -7,11 +7,10 @@ from bankd.sql.core.results import LEFT_CAPTURE_ADVICE
 
 
 @pytest.mark.parametrize("kind", ["only_in_sql", "only_in_bank", "stuck", "unhandled"])
-def test_any_finding_is_not_ok_and_warns_in_a_condition(kind):
+def test_any_finding_is_not_ok_and_makes_the_result_false(kind):
     findings = Findings(**{kind: ("a",)})
     assert (findings.ok, str(findings)) == (False, f"1 {kind} (a)")
-    with pytest.warns(RuntimeWarning, match="has findings"):
-        assert findings
+    assert (bool(findings), bool(Findings())) == (False, True)
 
 
 def test_lines_that_need_a_person_come_last_and_are_counted():

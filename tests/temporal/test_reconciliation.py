@@ -30,12 +30,11 @@ async def test_payments_under_way_are_listed_with_their_next_step():
 
 @pytest.mark.slow
 @on_asyncio
-async def test_difference_warns_if_the_report_is_used_as_a_truth_value():
+async def test_difference_makes_the_report_false():
     async with two_banks() as banks:
         assert await reconcile(banks.clusters)
         await banks.us.transfer(OF_EU, "us:bob", 1)
-        with pytest.warns(RuntimeWarning, match="has found a difference"):
-            assert await reconcile(banks.clusters)
+        assert not await reconcile(banks.clusters)
 
 
 @on_asyncio

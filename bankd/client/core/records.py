@@ -134,7 +134,7 @@ def with_refusal(recorded: Transfer, reason: Reason, legs: Sequence[Transfer] = 
 
 
 def refused_write(sent: Transfer, reason: Reason, legs: Sequence[Transfer] = ()) -> Transfer:
-    """Like `with_refusal`, for the result of a refused write. That result warns if it is used as a truth value."""
+    """Like `with_refusal`, for the result of a refused write. That result is false, unlike one that was read."""
     with_refusal(sent, reason, legs)
     mark_as_write(sent.error)
     return sent

@@ -29,7 +29,7 @@ class UndoOutcome(StrEnum):
 @json_result
 @attrs.frozen
 class Reversal:
-    """The transaction that undoes one payment."""
+    """The transaction that undoes one payment. It is false if its `outcome` is "refused"."""
 
     payment: Payment
     outcome: UndoOutcome
@@ -40,6 +40,9 @@ class Reversal:
     result: Transaction | None = attrs.field(default=None, repr=False)  # from the dry run, or else from the ledger
     error: BankError | None = None  # why it is refused
     tx_id: str = ""  # its id, once `undo` has sent it and the ledger has recorded it
+
+    def __bool__(self) -> bool:
+        return self.outcome is not UndoOutcome.REFUSED
 
     @property
     def totals(self) -> Mapping[str, int]:
@@ -107,12 +110,19 @@ class UndoResult:
 
     A reversal that took effect has what it really moved or released, which for a hold may differ from the plan.
     `left_out` has the payments that captured a part of such a hold after the plan was made. They are not paid back, and
-    a new plan has them. The undo is complete only if `refused` and `left_out` are empty, and so are the plan's
-    `left_out` and `refunds`.
+    a new plan has them. The undo is complete only if it is `ok`, and the plan's `left_out` and `refunds` are empty.
     """
 
     reversals: tuple[Reversal, ...]
     left_out: tuple[Payment, ...] = ()
+
+    def __bool__(self) -> bool:
+        return self.ok
+
+    @property
+    def ok(self) -> bool:
+        """Whether `refused` and `left_out` are empty. The result is true only if it is `ok`."""
+        return not self.refused and not self.left_out
 
     @property
     def reversed(self) -> tuple[Reversal, ...]:

@@ -1,10 +1,9 @@
 """Provide the messages, warnings and JSON helpers that the client shares with bankctl and our other packages.
 
-The warnings cover three mistakes of applications: testing a failed result with `if`, ending an account prefix with `*`
-as in the patterns of a chart of accounts, and dating payments before an account's opening balance.
+The warnings cover two mistakes of applications: ending an account prefix with `*` as in the patterns of a chart of
+accounts, and dating payments before an account's opening balance.
 """
 
-import warnings
 from collections.abc import Sequence
 from typing import Final
 
@@ -45,14 +44,6 @@ def initial_balance_not_allowed(no_floor: str) -> InvalidArgument:
         f"transfer the money from an account with {no_floor})"
     )
     return InvalidArgument(Refusal(Code.INVALID_ARGUMENT, "INITIAL_BALANCE_NOT_ALLOWED", message))
-
-
-def warn_of_truth(what: str, instead: str, stacklevel: int = 3) -> None:
-    """Warn that a failed or empty result was used as a truth value.
-
-    The message contains no id, so that Python's default filter shows it only once per line of code.
-    """
-    warnings.warn(f"{what}, but its result counts as true: test {instead} instead", RuntimeWarning, stacklevel)
 
 
 def warn_of_wildcard(prefix: object) -> None:

@@ -11,7 +11,6 @@ from typing import Any, Final, Literal
 
 import attrs
 
-from bankd.client.toolkit.answers import warn_of_truth
 from bankd.errors import BankError, Code, OutcomeUnknown, Refusal
 from bankd.values.json_result import attributes_json, json_result
 
@@ -100,14 +99,11 @@ class Findings:
 
     @property
     def ok(self) -> bool:
-        """Whether nothing was found."""
+        """Whether nothing was found. The result is true only if it is `ok`."""
         return not (self.only_in_sql or self.only_in_bank or self.stuck or self.unhandled)
 
     def __bool__(self) -> bool:
-        """Return True, with a RuntimeWarning if something was found. Test `ok` instead."""
-        if not self.ok:
-            warn_of_truth("this check has findings", "`.ok`")
-        return True
+        return self.ok
 
     def __str__(self) -> str:
         kinds = [f"{len(ids)} {kind} ({some_ids(ids)})" for kind, ids in attrs.asdict(self).items() if ids]

@@ -14,7 +14,7 @@ import attrs
 
 from bankd.books import Chart
 from bankd.books.reading import read_balance_sheet, read_income_statement
-from bankd.client import NEVER, AtMost, BankClient, Leg, Limit, Prefix, Transaction, TransactionRequest, legs
+from bankd.client import NEVER, AtMost, BankClient, Leg, Limit, Prefix, TransactionRequest, legs
 from bankd.client.rules.rows import header_of
 from bankd.client.rules.totals import add_up
 from bankd.client.toolkit.answers import initial_balance_not_allowed, without_row_number
@@ -325,9 +325,8 @@ async def dry_run(bank: BankClient, given: bodies.NewDryRun) -> Json:
         row = int(error.metadata["row"])  # The client counts from 0, and the messages of the API from 1.
         message = f"transaction {row + 1}: {without_row_number(error.refusal)}"
         raise InvalidArgument(attrs.evolve(error.refusal, message=message)) from None
-    is_ok = not run.denied and all(isinstance(result, Transaction) and result.ok for result in run.results)
     results = [result.to_dict() for result in run.results]
-    return {"ok": is_ok, "denied": run.denied, "results": results, "index": str(run.index)}
+    return {"ok": run.ok, "denied": run.denied, "results": results, "index": str(run.index)}
 
 
 @_operation("POST /v1/refund-plans", answers.RefundPlan)

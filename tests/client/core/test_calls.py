@@ -18,9 +18,9 @@ from bankd.errors import (
     InvalidArgument,
     InvalidReversal,
     LimitExceeded,
-    TransferNotFound,
     OutcomeUnknown,
     Refusal,
+    TransferNotFound,
     Unavailable,
 )
 from bankd.types import BALANCE_MAX, LINEARIZABLE, REVERSALS_MAX, LogIndex, TransferStatus

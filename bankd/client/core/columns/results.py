@@ -12,7 +12,7 @@ from typing import Final
 from bankd.client.core.columns.batches import Answer
 from bankd.client.core.transfers import TransferBatch
 from bankd.client.results import Transfer
-from bankd.client.toolkit.answers import NOT_SENT, warn_of_truth
+from bankd.client.toolkit.answers import NOT_SENT
 from bankd.errors import BankError, Unavailable
 from bankd.types import Reason, TransferStatus
 from bankd.values.json_result import Json, json_result
@@ -29,7 +29,8 @@ assert list(TransferStatus) == list(range(len(TransferStatus)))
 class TransferResults:
     """The outcomes of `transfer_columns`. Each column is a list in the order of the rows, which count from 0.
 
-    Every row that is neither in `refused` nor in `undecided` has moved its money.
+    Every row that is neither in `refused` nor in `undecided` has moved its money. The result is true if it has rows,
+    and is `ok`.
     """
 
     def __init__(self, batches: Sequence[TransferBatch], answers: Sequence[Answer]) -> None:
@@ -41,10 +42,7 @@ class TransferResults:
         return sum([len(batch.command) for batch in self._batches])
 
     def __bool__(self) -> bool:
-        """Return whether there are rows, with a RuntimeWarning if the result is not `ok`."""
-        if not self.ok:
-            warn_of_truth("some rows of this write are not ok", "`.ok`")
-        return len(self) > 0
+        return len(self) > 0 and self.ok
 
     def __repr__(self) -> str:
         return f"<TransferResults of {len(self)} rows: {len(self.refused)} refused, {len(self.undecided)} undecided>"
