@@ -81,7 +81,6 @@ export function toAccount(message: AccountMessage): Account {
   return { account: account?.id ?? '', balance, initialBalance, createdIndex, createdAt: toDate(createdNs), ...inCurrency(message), ...settings };
 }
 
-/** `available` is computed here, because an older node does not say it. */
 export function reserved(balance: bigint, found: Pick<AccountMessage, 'held' | 'incoming' | 'floor' | 'spendUntil' | 'expired'>): Reserved & Ending {
   const { held, incoming, floor, spendUntil, expired } = found;
   const above = balance - held - floor;

@@ -86,7 +86,7 @@ export async function inBatches<Asked extends { readonly txId: string }, Result>
   return results;
 }
 
-/** Whether a transfer must be sent as a transaction with one leg. In another call, an older gateway would drop these fields. */
+/** Whether a transfer must be sent as a transaction with one leg. Only that call has all of these fields. */
 export function needsTransaction({ currency, valueDate, labels, upTo, toCeiling, sweep, force }: Row): boolean {
   return upTo || toCeiling || sweep || force || currency !== '' || valueDate !== '' || Object.keys(labels).length > 0;
 }
@@ -117,7 +117,7 @@ export async function sendTransfers(caller: Caller, rows: readonly Row[], option
   return rows.map((row, number) => toResult(row, outcomes[number] ?? Status.UNKNOWN, index, timeNs, byRow.get(number)));
 }
 
-/** A column that no row uses is left out: a cluster of an older version refuses it. */
+/** A column that no row uses is left out, which keeps the request small. */
 function sparse(column: string[]): string[] {
   return column.some(Boolean) ? column : [];
 }

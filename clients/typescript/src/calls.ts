@@ -6,7 +6,7 @@
  */
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { create, type DescMessage, type DescMethodUnary, type MessageShape } from '@bufbuild/protobuf';
+import type { DescMessage, DescMethodUnary, MessageShape } from '@bufbuild/protobuf';
 import { Metadata, status, type ServiceError } from '@grpc/grpc-js';
 import { withFields } from './arguments.js';
 import { Failure, outcomeUnknown, toError, type BankError, type Code } from './errors.js';
@@ -15,13 +15,7 @@ import { CLIENT_FIELDS, parseAddresses, parseCredentials, parseIdPrefix, parseLo
 import { OutageLog } from './outages.js';
 import { hasToken, refuseNewWrites } from './own_token.js';
 import { ReadMode, type ReadOptions } from './pb/bankd/pb/bank_pb.js';
-import { LedgerService, ListCurrenciesRequestSchema } from './pb/bankd/pb/ledger_pb.js';
 import { pause } from './signals.js';
-
-export interface Limits extends CallOptions {
-  /** The request has a condition that came with transactions. An older gateway or node would ignore it, and list the wrong things. */
-  hasNewCondition?: boolean;
-}
 
 /** The id of a write, under the name that it has in errors. */
 export type WriteId = { readonly client_tx_id: string } | { readonly request_id: string };
@@ -32,12 +26,10 @@ const DELAY_MS_MAX = 250;
 const TRY_MS_MIN = 1000;
 // True whatever earlier tries did: the ledger's answer to this id, or a fault in the request itself.
 const DEFINITE: ReadonlySet<Code> = new Set(['INVALID_ARGUMENT', 'ALREADY_EXISTS', 'NOT_FOUND']);
-// Only a program that knows transactions answers this, and any node may.
-const PROBE = create(ListCurrenciesRequestSchema, { read: { mode: ReadMode.STALE } });
 
 /** What a method of the client sends its requests with. */
 export interface Caller {
-  call<I extends DescMessage, O extends DescMessage>(method: DescMethodUnary<I, O>, request: MessageShape<I>, options: Limits, id?: WriteId): Promise<MessageShape<O>>;
+  call<I extends DescMessage, O extends DescMessage>(method: DescMethodUnary<I, O>, request: MessageShape<I>, options: CallOptions, id?: WriteId): Promise<MessageShape<O>>;
 }
 
 /**
@@ -108,14 +100,14 @@ export class Calls implements Caller {
   }
 
   /** Send the only request of a method. */
-  call<I extends DescMessage, O extends DescMessage>(method: DescMethodUnary<I, O>, request: MessageShape<I>, options: Limits, id?: WriteId): Promise<MessageShape<O>> {
+  call<I extends DescMessage, O extends DescMessage>(method: DescMethodUnary<I, O>, request: MessageShape<I>, options: CallOptions, id?: WriteId): Promise<MessageShape<O>> {
     return this.asOneCall((caller) => caller.call(method, request, options, id), options);
   }
 
   async #run<I extends DescMessage, O extends DescMessage>(
     method: DescMethodUnary<I, O>,
     request: MessageShape<I>,
-    { timeoutMs = this.timeoutMs, signal, hasNewCondition = false }: Limits,
+    { timeoutMs = this.timeoutMs, signal }: CallOptions,
     id: WriteId | undefined,
   ): Promise<MessageShape<O>> {
     const end = performance.now() + parseTimeout(timeoutMs);
@@ -132,10 +124,8 @@ export class Calls implements Caller {
         const left = () => ({ timeoutMs: Math.max(end - performance.now(), 1), signal });
         if (token && hasToken(request, token)) await refuseNewWrites(request, token, (read, message) => this.#run(read, message, left(), undefined));
       }
-      const ask = async <Q extends DescMessage, A extends DescMessage>(called: DescMethodUnary<Q, A>, message: MessageShape<Q>) =>
-        metadata instanceof Failure ? metadata : gateway.call(called, message, metadata.clone(), { timeoutMs: this.#tryMs(end - performance.now()), signal });
-      const probe = hasNewCondition ? await ask(LedgerService.method.listCurrencies, PROBE) : undefined;
-      const answer = probe instanceof Failure ? probe : await ask(method, request);
+      const limits = { timeoutMs: this.#tryMs(end - performance.now()), signal };
+      const answer = metadata instanceof Failure ? metadata : await gateway.call(method, request, metadata, limits);
       if (!(answer instanceof Failure)) {
         this.#outages.served(gateway.address, needsLeader(request));
         return unknown ? withoutRepeats(answer) : answer;
@@ -200,8 +190,7 @@ function isTimeout({ cause }: Failure): boolean {
 /** The error of a call that is not tried again. */
 function final({ refusal, cause }: Failure, unknown: boolean, id: WriteId | undefined): BankError {
   if (unknown && !DEFINITE.has(refusal.code)) return outcomeUnknown(refusal.message, cause, id);
-  if (refusal.code !== 'UNIMPLEMENTED') return toError(refusal, cause);
-  return toError({ ...refusal, message: `${refusal.message} (the gateway or node may run an older program, which does not know all of this call)` }, cause);
+  return toError(refusal, cause);
 }
 
 function aborted(signal: AbortSignal, unknownId: WriteId | undefined): unknown {

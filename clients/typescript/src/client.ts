@@ -13,16 +13,15 @@ import {
   CHANGES_PAGE_FIELDS,
   checkExpiresBefore,
   checkSearched,
+  checkSelected,
   CREATE_FIELDS,
   READ_FIELDS,
-  splitSuffix,
   SUM_FIELDS,
   toKinds,
   toQuery,
   toSelection,
   TRANSFERS_FIELDS,
   TRANSFERS_PAGE_FIELDS,
-  withKnownKinds,
   WRITE_FIELDS,
   type AccountConditions,
   type ChangeConditions,
@@ -74,7 +73,7 @@ import {
   type TransferRequest,
   type TransfersPage,
 } from './results.js';
-import { Charge, needsPlainLegs } from './excess.js';
+import { Charge, isLinkDenied } from './excess.js';
 import { pause } from './signals.js';
 import { checkId, checkPrefix, findSources, mayBeRetry, SETTLE_FIELDS, recordedLegs, settlingLegs, SPEND_REQUEST_FIELDS, takeReservation, withClosed, withLeftOut } from './spending.js';
 import type { ReserveRequest, SettleRequest, SpendRequest, WaterfallRequest } from './spending.js';
@@ -222,7 +221,9 @@ export class BankClient {
   async sumBalances(conditions: SumConditions = {}): Promise<Sums> {
     const { read, timeoutMs, signal, ...which } = check.withFields('conditions', conditions, SUM_FIELDS);
     const request = create(SumBalancesRequestSchema, { ...toSelection(which), read: check.readOptions(read) });
-    const { sums, index } = await checkExpiresBefore(request, this.#calls.call(LedgerService.method.sumBalances, request, { timeoutMs, signal }));
+    const found = await this.#calls.call(LedgerService.method.sumBalances, request, { timeoutMs, signal });
+    checkExpiresBefore(request, found);
+    const { sums, index } = found;
     return {
       sums: sums.map(({ currency, balance, accounts, held, incoming, available }) => {
         if (currency === undefined) throw unreadable('currency');
@@ -270,11 +271,7 @@ export class BankClient {
     return { ...toAccount(found), index, ageMs: Number(ageMs) };
   }
 
-  /**
-   * Accounts in the order of their ids, as they were when the first page was read. `timeoutMs` is for each page of
-   * 1000. A node of an older version cannot read past balances: if the bank changes meanwhile, the list goes on with
-   * newer balances, and the process emits a warning.
-   */
+  /** Accounts in the order of their ids, as they were when the first page was read. `timeoutMs` is for each page of 1000. */
   listAccounts(conditions: AccountConditions = {}): AsyncGenerator<Account, void, void> {
     return iterate(conditions, ACCOUNTS_FIELDS, (taken) => this.#listAccounts(taken));
   }
@@ -282,21 +279,16 @@ export class BankClient {
   async *#listAccounts(conditions: AccountConditions): AsyncGenerator<Account, void, void> {
     let page = await this.getAccountsPage({ ...conditions, limit: PAGE_SIZE });
     const atIndex = page.index;
-    let isOneMoment = true;
     yield* page.accounts;
     while (page.more) {
       page = await this.getAccountsPage({ ...conditions, after: page.nextAfter, atIndex, limit: PAGE_SIZE });
-      if (isOneMoment && page.index !== atIndex) {
-        isOneMoment = false;
-        process.emitWarning('the listed balances are not of one moment: the node runs an older program', { code: 'BANK_MIXED_MOMENTS' });
-      }
       yield* page.accounts;
     }
   }
 
   /**
    * One page of `listAccounts`: `limit` accounts at most, 100 without it. For the next page, pass `nextAfter` as `after`, and the `index` of the
-   * first page as `atIndex`. A node of an older version ignores `atIndex`, and answers with another `index`.
+   * first page as `atIndex`.
    */
   async getAccountsPage(conditions: AccountConditions & { limit?: number | undefined; atIndex?: bigint | undefined } = {}): Promise<AccountsPage> {
     const { after = '', limit = 100, atIndex = 0n, read, timeoutMs, signal, ...which } = check.withFields('conditions', conditions, ACCOUNTS_PAGE_FIELDS);
@@ -307,8 +299,9 @@ export class BankClient {
       atIndex: check.logIndex('atIndex', atIndex),
       read: check.readOptions(read),
     });
-    const hasNewCondition = request.prefix !== '' || Object.keys(request.labels).length > 0;
-    const page = await checkExpiresBefore(request, this.#calls.call(LedgerService.method.listAccounts, request, { timeoutMs, signal, hasNewCondition }));
+    const page = await this.#calls.call(LedgerService.method.listAccounts, request, { timeoutMs, signal });
+    checkSelected(page);
+    checkExpiresBefore(request, page);
     const accounts = page.accounts.map(toAccount);
     const nextAfter = page.more ? page.nextAfter || (accounts.at(-1)?.account ?? after) : '';
     return { accounts, more: page.more, nextAfter, holdsIndex: page.holdsIndex, index: page.index, ageMs: Number(page.ageMs) };
@@ -339,21 +332,16 @@ export class BankClient {
     conditions: TransferConditions & { limit?: number | undefined; pageToken?: string } = {},
   ): Promise<TransfersPage> {
     const { limit = 100, pageToken = '', read, timeoutMs, signal, ...which } = check.withFields('conditions', conditions, TRANSFERS_PAGE_FIELDS);
-    const [bare, suffix] = splitSuffix(check.text('pageToken', pageToken));
     const request = create(ListTransfersRequestSchema, {
       ...toQuery(which),
       limit: check.limit(limit),
-      pageToken: bare,
-      pageTokenSuffix: suffix,
+      pageToken: check.text('pageToken', pageToken),
       withSuffix: true,
       read: check.readOptions(read),
     });
-    const hasNewCondition = [request.kinds, request.reference, request.caller, request.valueDateMin, request.valueDateMax].some(({ length }) => length > 0);
-    const limits = { timeoutMs, signal, hasNewCondition };
-    const ask = (caller: Caller) => withKnownKinds(request, (known) => caller.call(LedgerService.method.listTransfers, known, limits));
-    const page = await checkSearched(request, this.#calls.asOneCall(ask));
-    const { transfers, nextPageToken, index, ageMs, balance } = page;
-    const stoppedEarly = nextPageToken !== '' && transfers.length < request.limit; // A node up to 0.4.0 does not say so itself.
+    const page = await this.#calls.call(LedgerService.method.listTransfers, request, { timeoutMs, signal });
+    checkSearched(request, page);
+    const { transfers, nextPageToken, stoppedEarly, index, ageMs, balance } = page;
     return { transfers: transfers.map(toListed), nextPageToken, stoppedEarly, index, ageMs: Number(ageMs), balance };
   }
 
@@ -397,11 +385,9 @@ export class BankClient {
     const taken = check.withFields('conditions', conditions, CHANGES_PAGE_FIELDS);
     const { account, after = '', kinds, limit = 100, waitMs = 0, read, timeoutMs = this.#calls.timeoutMs, signal } = taken;
     if (taken.after === '') throw new TypeError("after is empty: '0' is the beginning of the bank. Leave it out for what comes from now on");
-    const [bare, suffix] = splitSuffix(check.text('after', after));
     const request = create(ListChangesRequestSchema, {
       ...(account !== undefined && { account: { id: check.text('account', account) } }),
-      after: bare,
-      afterSuffix: suffix,
+      after: check.text('after', after),
       withSuffix: true,
       limit: check.limit(limit),
       kinds: toKinds(kinds),
@@ -409,9 +395,8 @@ export class BankClient {
       read: check.readOptions(read),
     });
     // Twice: one try may only take a half, if there are several gateways.
-    const limits = { timeoutMs: parseTimeout(timeoutMs) + 2 * waitMs, signal, hasNewCondition: request.kinds.length > 0 };
-    const ask = (caller: Caller) => withKnownKinds(request, (known) => caller.call(LedgerService.method.listChanges, known, limits));
-    const { changes, position, more, index, ageMs, rollback } = await this.#calls.asOneCall(ask);
+    const limits = { timeoutMs: parseTimeout(timeoutMs) + 2 * waitMs, signal };
+    const { changes, position, more, index, ageMs, rollback } = await this.#calls.call(LedgerService.method.listChanges, request, limits);
     const page = { changes: changes.map(toChange), position, more, index, ageMs: Number(ageMs) };
     return rollback ? { ...page, rollback: { lastPosition: rollback.lastPosition, mayHaveMissed: rollback.mayHaveMissed } } : page;
   }
@@ -585,7 +570,7 @@ export class BankClient {
 
   /**
    * Pay several accounts in order, such as the debts of a loan. Each target takes what fits below its ceiling, and has a leg whose `amount` says
-   * what it took. A closed target takes nothing. It needs cluster version 11.
+   * what it took. A closed target takes nothing.
    *
    * Rejects with a `CeilingExceededError`, whose `leftOver` says how much was too much, with an `InsufficientFundsError`, and as `submit` does.
    */
@@ -633,8 +618,8 @@ export class BankClient {
     };
     const steps = await (charge?.legs(reads) ?? settlingLegs(recorded, amount, force, reads.hold));
     const send = (sent: Leg[]) => this.submit({ ...fields, ...charge?.inheritedTexts(sent, fields), legs: sent }, left());
-    const sendPlain = async (error: unknown) => (charge && needsPlainLegs(error, steps) ? send(await charge.legs(reads, true)) : Promise.reject(error));
-    return send(steps).catch(sendPlain).catch(async (error: unknown) => {
+    const linkWithCheck = async (error: unknown) => (charge && isLinkDenied(error, steps) ? send(charge.withCheckAsLink(steps)) : Promise.reject(error));
+    return send(steps).catch(linkWithCheck).catch(async (error: unknown) => {
       // After a conflict the id is taken, so nothing can move. The ledger repeats its outcome, or names what really differs.
       const sent = error instanceof IdConflictError && fields.txId !== undefined ? await this.getTransaction(fields.txId, left()) : null;
       const again = sent === null ? [] : (charge?.recordedLegs(sent) ?? recordedLegs(recorded, amount, force, sent));

@@ -2,11 +2,11 @@
 
 import * as check from './arguments.js';
 import type { Labels, ReadMode } from './arguments.js';
-import { BankError, tooOld } from './errors.js';
+import { tooOld } from './errors.js';
 import type { Settings } from './legs.js';
 import { CALL_FIELDS, type CallOptions } from './options.js';
-import type { ListTransfersRequest, ListTransfersResponse } from './pb/bankd/pb/ledger_pb.js';
-import { ROW_KINDS, type RowKind, type TransferStatus } from './results.js';
+import type { ListAccountsResponse, ListTransfersRequest, ListTransfersResponse } from './pb/bankd/pb/ledger_pb.js';
+import { NO_FLOOR, ROW_KINDS, type RowKind, type TransferStatus } from './results.js';
 
 export interface ReadCallOptions extends CallOptions {
   read?: ReadMode | undefined;
@@ -137,38 +137,8 @@ export function toQuery(which: Omit<TransferConditions, keyof ReadCallOptions>) 
   };
 }
 
-/**
- * Wait for a page of a history. Rejects with the reason `PROGRAM_TOO_OLD` if an older program has ignored the prefix, the labels or the amounts
- * of the request. Such a program answers without `searched`. It also refuses the page token of a search, and a tenant's list without an account.
- */
-export async function checkSearched(request: ListTransfersRequest, answer: Promise<ListTransfersResponse>): Promise<ListTransfersResponse> {
-  const { prefix, labels, amountMin, amountMax } = request;
-  if (!prefix && Object.keys(labels).length === 0 && amountMin === undefined && amountMax === undefined) return answer;
-  try {
-    const page = await answer;
-    if (page.searched) return page;
-  } catch (error) {
-    if (!(error instanceof BankError)) throw error;
-    const lacksAccount = prefix !== '' && error.metadata['needs'] === 'account';
-    if (!lacksAccount && (error.reason !== 'PAGE_TOKEN_INVALID' || 'searched' in error.metadata)) throw error;
-  }
-  throw tooOld('cannot search by a prefix, labels or amounts');
-}
-
 export function toKinds(kinds: readonly RowKind[] = []): RowKind[] {
   return check.many('kinds', kinds, (kind) => check.oneOf(ROW_KINDS)('a kind', kind));
-}
-
-/** Send a request for rows. A server that is too old to have extensions refuses that kind, so it is asked for the other kinds. */
-export async function withKnownKinds<Request extends { kinds: string[] }, Page>(request: Request, send: (request: Request) => Promise<Page>): Promise<Page> {
-  try {
-    return await send(request);
-  } catch (error) {
-    const kinds = request.kinds.filter((kind) => kind !== 'extend');
-    const isTooOld = error instanceof BankError && ['KIND_UNKNOWN', 'PROGRAM_TOO_OLD'].includes(error.reason);
-    if (!isTooOld || kinds.length === 0 || kinds.length === request.kinds.length) throw error;
-    return send({ ...request, kinds });
-  }
 }
 
 /** The conditions on accounts as the request has them. */
@@ -177,26 +147,21 @@ export function toSelection({ prefix = '', labels = {}, system = false, expiresB
   return { prefix: check.text('prefix', prefix), labels: check.labels('labels', labels), system: check.flag('system', system), expiresBeforeNs };
 }
 
-/**
- * Wait for a page of accounts, or for their sums. Rejects with the reason `PROGRAM_TOO_OLD` if an older program has ignored `expiresBefore`, or
- * lacks the call. Every page needs this check, because another node may answer each.
- */
-export async function checkExpiresBefore<Answer extends { expiresBeforeNs: bigint }>(request: { expiresBeforeNs: bigint }, answer: Promise<Answer>): Promise<Answer> {
-  if (request.expiresBeforeNs === 0n) return answer;
-  try {
-    const found = await answer;
-    if (found.expiresBeforeNs === request.expiresBeforeNs) return found;
-  } catch (error) {
-    if (!(error instanceof BankError && error.code === 'UNIMPLEMENTED')) throw error;
-  }
-  throw tooOld('cannot select accounts by expiresBefore');
+// gRPC has no handshake, and a server ignores the fields that it does not know. It would then answer with the wrong rows or sums. So the
+// functions below check every response, and throw an error with the reason `PROGRAM_TOO_OLD`.
+
+/** Check that the server has searched by the prefix, the labels and the amounts of the request. */
+export function checkSearched({ prefix, labels, amountMin, amountMax }: ListTransfersRequest, page: ListTransfersResponse): void {
+  const isSearch = prefix !== '' || Object.keys(labels).length > 0 || amountMin !== undefined || amountMax !== undefined;
+  if (isSearch && !page.searched) throw tooOld('cannot search by a prefix, labels or amounts');
 }
 
-/**
- * A position or a page token without its suffix, and the letters of the suffix. A request has them in two fields, because older nodes and gateways
- * refuse a text with a suffix, and ignore the second field.
- */
-export function splitSuffix(text: string): [string, string] {
-  const [, bare = text, suffix = ''] = /^([^-]+)-([a-z]{15})$/.exec(text) ?? [];
-  return [bare, suffix];
+/** Check that a page of accounts, or their sums, repeat the `expiresBefore` of the request. */
+export function checkExpiresBefore(request: { expiresBeforeNs: bigint }, response: { expiresBeforeNs: bigint }): void {
+  if (response.expiresBeforeNs !== request.expiresBeforeNs) throw tooOld('cannot select accounts by expiresBefore');
+}
+
+/** Check that the server knows `prefix`, `labels` and `atIndex`. Such a server also sends `available` for each account that has a floor. */
+export function checkSelected({ accounts }: ListAccountsResponse): void {
+  if (accounts.some(({ available, floor }) => available === undefined && floor !== NO_FLOOR)) throw tooOld('cannot select accounts');
 }

@@ -109,7 +109,7 @@ export class AccountExpiredError extends InsufficientFundsError {}
 
 /** One of the two accounts does not exist, or both. */
 export class InvalidAccountError extends TransferRefusedError {
-  /** Those that did not exist then. An older bank does not say which. */
+  /** Those that did not exist then. */
   get missing(): string[] {
     return (this.metadata['missing'] ?? '').split(',').filter(Boolean);
   }
@@ -336,7 +336,7 @@ export function unreadable(what: string): BankError {
   return toError({ code: 'INTERNAL', reason: 'ANSWER_UNREADABLE', message: `the answer has no ${what}`, retryable: false, metadata: {} });
 }
 
-/** The error of a read that an older program does not know, or of which it ignores a part. `which` says what it lacks. */
+/** The error of a read of which the server has ignored a part. `which` says what it lacks. */
 export function tooOld(which: string): BankError {
   const message = `the gateway or node runs an older program, which ${which}: upgrade the nodes and the gateways`;
   return toError({ code: 'FAILED_PRECONDITION', reason: 'PROGRAM_TOO_OLD', message, retryable: false, metadata: {} });

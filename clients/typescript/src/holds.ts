@@ -47,7 +47,7 @@ export interface RecordedHold extends Hold, AsOf {
 }
 
 export interface HoldsPage extends AsOf {
-  /** As many as `limit`, unless this is the last page or the node runs 0.4.0 or older. */
+  /** As many as `limit`, unless this is the last page. */
   readonly holds: readonly Hold[];
   /** For the `after` of the next page; empty after the last one. */
   readonly nextAfter: string;

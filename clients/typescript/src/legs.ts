@@ -40,7 +40,7 @@ export interface TransferFields extends Notes {
   reverses?: string;
   /** Move what the source has available and its limits allow, at most `amount`. If that is nothing, the leg succeeds as a row of the kind 'empty'. */
   upTo?: boolean;
-  /** Move at most what the target can take below its ceiling, which may be nothing. It needs cluster version 11. */
+  /** Move at most what the target can take below its ceiling, which may be nothing. */
   toCeiling?: boolean;
   /** With `upTo`, take only the balance above 0, even if the floor is lower. */
   sweep?: boolean;
@@ -69,7 +69,7 @@ export interface ChainFields {
   atMost?: bigint;
 }
 
-/** An account that gives or takes at most so many minor units, which may be 0. The rest goes on to the next. It needs cluster version 11. */
+/** An account that gives or takes at most so many minor units, which may be 0. The rest goes on to the next. */
 export interface AtMost {
   readonly account: string;
   readonly atMost: bigint;
@@ -83,7 +83,7 @@ export interface WaterfallFields extends Pick<TransferFields, 'from' | 'amount' 
 }
 
 export interface SpendFields extends Pick<TransferFields, 'to' | 'amount' | 'currency'>, Notes {
-  /** The accounts that pay, in this order. More than one needs cluster version 10. */
+  /** The accounts that pay, in this order. */
   from: readonly (string | AtMost)[];
 }
 
@@ -115,10 +115,7 @@ export interface CaptureFields extends ReleaseFields {
   final?: boolean;
   /** Skip a freeze. Beyond the hold it works as for a transfer, but velocity limits still count that part. It needs the role of a manager. */
   force?: boolean;
-  /**
-   * Take what the hold has, and the rest of `amount` by the rules of a transfer. If the hold is not open, the whole amount is beyond it.
-   * It needs cluster version 12.
-   */
+  /** Take what the hold has, and the rest of `amount` by the rules of a transfer. If the hold is not open, the whole amount is beyond it. */
   beyondHold?: boolean;
 }
 
@@ -134,7 +131,7 @@ export interface Settings<Value = string> {
   velocity?: readonly Limit[];
   /**
    * From this time on the account has nothing available, and new debits and holds are refused. Credits, refunds, forced legs and captures
-   * still work. `NEVER` removes it. It needs cluster version 10.
+   * still work. `NEVER` removes it.
    */
   spendUntil?: Date | typeof NEVER;
 }
@@ -223,10 +220,10 @@ export const legs = {
   reserve: (fields: ReserveFields): Leg[] => chain('hold', fields, { ...SPEND_FIELDS, expiresInMs: false }),
   /**
    * A transfer for each target. Each takes what fits below its ceiling, and the rest goes on to the next. If money is
-   * left after the last target, the transaction is refused. The legs must stay together, and need cluster version 11.
+   * left after the last target, the transaction is refused. The legs must stay together.
    */
   waterfall,
-  /** Add an amount to an open hold, give it a later expiry, or both. It needs cluster version 12. */
+  /** Add an amount to an open hold, give it a later expiry, or both. */
   extend: (hold: HoldName, fields: ExtendFields): Leg => ofHold('extend', hold, fields),
   /** Move money that a hold has reserved. What is held cannot fail for funds or for a limit. */
   capture: (hold: HoldName, fields: CaptureFields = {}): Leg => ofHold('capture', hold, fields),

@@ -1,11 +1,11 @@
 /**
  * Keep the client's own token out of the history, which never forgets. A write with the token in an id or a text is refused, unless the bank
- * has recorded it already: an older client may have sent it, and its retry needs the answer.
+ * has recorded it already: the retry of a recorded write needs its answer.
  */
 
 import { create, isMessage, type DescMessage, type DescMethodUnary, type Message, type MessageShape } from '@bufbuild/protobuf';
 import { BankError, invalid } from './errors.js';
-import { BankService, CreateAccountRequestSchema, GetBalanceRequestSchema, GetTransferStatusRequestSchema, TransferRequestSchema } from './pb/bankd/pb/bank_pb.js';
+import { CreateAccountRequestSchema, TransferRequestSchema } from './pb/bankd/pb/bank_pb.js';
 import { DryRunRequestSchema, LedgerService, SubmitTransactionsRequestSchema, SubmitTransfersRequestSchema, type DryRunCall } from './pb/bankd/pb/ledger_pb.js';
 
 const SECRET_CHARS_MIN = 16; // A shorter token is a placeholder such as 'test', which real ids contain, too.
@@ -62,22 +62,7 @@ async function isRecorded(write: Write, read: Read): Promise<boolean> {
     if (answer?.case === 'submitTransfers') return answer.value.details.some(({ repeated }) => repeated);
     return answer?.value?.outcomes.some(({ repeated }) => repeated) ?? false;
   } catch (error) {
-    if (!(error instanceof BankError)) throw error;
-    if (error.code === 'INVALID_ARGUMENT') return false;
-    if (error.code === 'UNIMPLEMENTED' || error.reason === 'PROGRAM_TOO_OLD') return isKnownToOlderNode(write, read);
-    throw error;
-  }
-}
-
-/** A node without dry runs tells only whether the id or the account exists. It has no transactions. */
-async function isKnownToOlderNode(write: Write, read: Read): Promise<boolean> {
-  try {
-    if (write.case === 'createAccount') await read(BankService.method.getBalance, create(GetBalanceRequestSchema, { account: write.value.account! }));
-    else if (write.case === 'submitTransfers') await read(BankService.method.getTransferStatus, create(GetTransferStatusRequestSchema, { clientTxId: { id: write.value.clientTxIds[0]! } }));
-    else return false;
-    return true;
-  } catch (error) {
-    if (error instanceof BankError && ['NOT_FOUND', 'INVALID_ARGUMENT'].includes(error.code)) return false;
+    if (error instanceof BankError && error.code === 'INVALID_ARGUMENT') return false;
     throw error;
   }
 }

@@ -9,7 +9,6 @@ import { create } from '@bufbuild/protobuf';
 import { toAccount, toListed } from './answers.js';
 import * as check from './arguments.js';
 import type { Caller } from './calls.js';
-import { withKnownKinds } from './conditions.js';
 import { NotAllowedError } from './errors.js';
 import type { CallOptions } from './options.js';
 import { GetAccountRequestSchema, LedgerService, ListTransfersRequestSchema } from './pb/bankd/pb/ledger_pb.js';
@@ -57,7 +56,7 @@ export class PastAccounts {
     const request = create(ListTransfersRequestSchema, {
       account: { id }, untilIndex: index, newestFirst: true, limit: ROWS_UNDONE_MAX, kinds: [...ROW_KINDS], read: check.readOptions({ atLeast: index }),
     });
-    const page = await withKnownKinds(request, (known) => this.caller.call(LedgerService.method.listTransfers, known, this.#limits()));
+    const page = await this.caller.call(LedgerService.method.listTransfers, request, this.#limits());
     for (const later of page.transfers.map(toListed)) {
       if (later.index < this.row.index || transactionId(later) === transactionId(this.row)) return balance;
       if (later.ok && later.held !== undefined) return undefined;

@@ -222,7 +222,7 @@ export interface BalanceSum extends Omit<Reserved, 'available'> {
   readonly currency: Currency;
   readonly balance: bigint;
   readonly accounts: number;
-  /** What the accounts can pay, so without held money and ended credit. Absent with `system`, if an account has no floor, and from an older node. */
+  /** What the accounts can pay, so without held money and ended credit. Absent with `system`, or if an account has no floor. */
   readonly available?: bigint;
 }
 
@@ -283,7 +283,7 @@ export interface ChangesPage extends AsOf {
   readonly rollback?: Rollback;
 }
 
-/** One intended transfer. `currency`, `valueDate`, `labels`, `upTo`, `sweep` and `force` need cluster version 7. */
+/** One intended transfer. */
 export interface TransferRequest extends TransferFields {
   /** The same id moves money once, however often it is sent. Without it the client makes one for this call. */
   txId?: string;

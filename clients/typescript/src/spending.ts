@@ -9,7 +9,8 @@ import { create } from '@bufbuild/protobuf';
 import { toAccount } from './answers.js';
 import * as check from './arguments.js';
 import type { Caller } from './calls.js';
-import { BankError, InsufficientFundsError, invalid, toError, tooOld, TransferRefusedError, withAllMissing } from './errors.js';
+import { checkSelected } from './conditions.js';
+import { BankError, InsufficientFundsError, invalid, toError, withAllMissing } from './errors.js';
 import type { Hold } from './holds.js';
 import { legs, NO_END, SPEND_FIELDS, type HoldName, type Leg, type Notes, type ReserveFields, type SpendFields, type WaterfallFields } from './legs.js';
 import type { CallOptions } from './options.js';
@@ -96,13 +97,11 @@ export function checkId(txId: string): void {
 
 /**
  * Whether this error may be due to accounts that an earlier try did not find. Usually that is an id conflict. But the
- * caller may also lack the rights for a new account, or the cluster may be too old for a second source. And with
- * other sources, a recorded payment that has the client's token looks like a new write.
+ * caller may also lack the rights for a new account. And with other sources, a recorded payment that has the client's
+ * token looks like a new write.
  */
 export function mayBeRetry(error: unknown): boolean {
-  if (error instanceof BankError && error.reason === 'TOKEN_IN_WRITE') return true;
-  const codes = ['ALREADY_EXISTS', 'PERMISSION_DENIED', 'FAILED_PRECONDITION'];
-  return error instanceof BankError && !(error instanceof TransferRefusedError) && codes.includes(error.code);
+  return error instanceof BankError && (['ALREADY_EXISTS', 'PERMISSION_DENIED'].includes(error.code) || error.reason === 'TOKEN_IN_WRITE');
 }
 
 /**
@@ -148,7 +147,7 @@ async function listAll(caller: Caller, prefix: string, left: () => CallOptions):
   for (let after = ''; ; ) {
     const request = create(ListAccountsRequestSchema, { prefix, after, limit: PAGE_SIZE, read: check.readOptions() });
     const page = await caller.call(LedgerService.method.listAccounts, request, left());
-    if (!page.accounts.every(({ account }) => account?.id.startsWith(prefix))) throw tooOld('cannot list accounts by a prefix');
+    checkSelected(page);
     accounts.push(...page.accounts);
     if (!page.more) return accounts;
     after = page.nextAfter || (accounts.at(-1)?.account?.id ?? after);
@@ -225,7 +224,7 @@ export function recordedLegs(reservation: Transaction, amount: bigint, force: bo
   if (!hasTheseHolds || rows.reduce((sum, row) => sum + row.amount, 0n) !== amount) return [];
   return holds.map((hold, at) => {
     const { amount: part, rest } = rows[at]!;
-    // Clients up to 0.4.0 released the amount that was placed, and not the rest.
+    // A recorded release either takes the rest, or names the amount that was placed.
     return part > 0n ? legs.capture(hold, { amount: part, force }) : legs.release(hold, rest ? {} : { amount: hold.held });
   });
 }

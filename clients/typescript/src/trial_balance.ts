@@ -5,7 +5,7 @@ import { inCurrency, toCurrency, toDate } from './answers.js';
 import * as check from './arguments.js';
 import type { Caller } from './calls.js';
 import { checkExpiresBefore, READ_FIELDS, toSelection, type SumConditions } from './conditions.js';
-import { tooOld, unreadable } from './errors.js';
+import { unreadable } from './errors.js';
 import { LedgerService, ListAccountsRequestSchema, SumBalancesRequestSchema } from './pb/bankd/pb/ledger_pb.js';
 import type { Account, Currency } from './results.js';
 import { toEnd, turnover } from './turnover.js';
@@ -67,13 +67,12 @@ export async function sumBalancesAt(caller: Caller, given: PastConditions | Date
     return { sums, index, provisional };
   }
   const { fields, limits } = toRequest(conditions);
-  const found = await checkExpiresBefore(fields, caller.call(LedgerService.method.sumBalances, create(SumBalancesRequestSchema, fields), limits));
-  if (found.atNs !== fields.atNs || found.sums.some(({ positive }) => positive === '')) throw tooOld('has ignored the moment');
+  const found = await caller.call(LedgerService.method.sumBalances, create(SumBalancesRequestSchema, fields), limits);
+  checkExpiresBefore(fields, found);
   const sums = found.sums.map(({ currency, balance, accounts, positive }) => {
     if (currency === undefined) throw unreadable('currency');
     return { currency: toCurrency(currency), balance: BigInt(balance), accounts: Number(accounts), positive: BigInt(positive) };
   });
-  if (fields.atNs === 0n && found.index !== fields.atIndex) throw tooOld('has ignored the moment');
   return { sums, index: found.index, provisional: found.provisional };
 }
 
@@ -86,8 +85,8 @@ export async function trialBalance(caller: Caller, given: PastConditions | Dated
   const accounts: PastAccount[] = [];
   for (let after = '', more = true; more; ) {
     const request = create(ListAccountsRequestSchema, { ...fields, atIndex: sums.index, after, limit: PAGE_SIZE });
-    const page = await checkExpiresBefore(request, caller.call(LedgerService.method.listAccounts, request, limits));
-    if (page.atNs !== fields.atNs || page.index !== sums.index) throw tooOld('has ignored the moment');
+    const page = await caller.call(LedgerService.method.listAccounts, request, limits);
+    checkExpiresBefore(request, page);
     for (const one of page.accounts) {
       const { balance, initialBalance, createdIndex } = one;
       accounts.push({ account: one.account?.id ?? '', balance, initialBalance, createdIndex, createdAt: toDate(one.createdNs), ...inCurrency(one) });

@@ -4,7 +4,7 @@ import { create } from '@bufbuild/protobuf';
 import * as check from './arguments.js';
 import type { Caller } from './calls.js';
 import { READ_FIELDS, type ReadCallOptions } from './conditions.js';
-import { BankError, tooOld, unreadable } from './errors.js';
+import { unreadable } from './errors.js';
 import { GetTurnoverRequestSchema, LedgerService, type GetTurnoverResponse, type TurnoverLine as LineMessage } from './pb/bankd/pb/ledger_pb.js';
 
 /** It needs `month`, or else `since`, `until` or both. */
@@ -99,7 +99,7 @@ export async function turnover(caller: Caller, given: TurnoverConditions): Promi
     atIndex: check.logIndex('atIndex', atIndex),
     read: check.readOptions(read),
   });
-  const ask = () => caller.call(LedgerService.method.getTurnover, request, { timeoutMs, signal }).catch(explainTooOld);
+  const ask = () => caller.call(LedgerService.method.getTurnover, request, { timeoutMs, signal });
   const first = await ask();
   const lines: TurnoverLine[] = [];
   for (let page: GetTurnoverResponse = first; ; page = await ask()) {
@@ -200,9 +200,4 @@ function toLine(line: LineMessage, days: readonly number[]): TurnoverLine {
     accounts: Number(line.accounts),
     days: Object.fromEntries(days.flatMap((day, place) => (changes[place] ? [[toText(day), changes[place]]] : []))),
   };
-}
-
-function explainTooOld(error: unknown): never {
-  if (!(error instanceof BankError && error.code === 'UNIMPLEMENTED')) throw error;
-  throw tooOld('has no turnover');
 }

@@ -23,10 +23,11 @@ import {
   TransferRefusedError,
   UnavailableError,
 } from 'bank-cluster';
-import { create, toBinary, type MessageInitShape } from '@bufbuild/protobuf';
+import { create, fromBinary, toBinary, type MessageInitShape } from '@bufbuild/protobuf';
 import { CreateAccountResponseSchema, TransferResponseSchema } from '../dist/pb/bankd/pb/bank_pb.js';
-import { SubmitTransactionsResponseSchema, SubmitTransfersResponseSchema, type TransactionOutcomeSchema } from '../dist/pb/bankd/pb/ledger_pb.js';
+import { SubmitTransactionsRequestSchema, SubmitTransactionsResponseSchema, SubmitTransfersResponseSchema, type TransactionOutcomeSchema } from '../dist/pb/bankd/pb/ledger_pb.js';
 import { FakeGateway, type Step } from './fake_gateway.mjs';
+import { startSteadyGateway } from './sample_calls.mjs';
 
 const BILL = { from: 'a', to: 'b', amount: 60n, txId: 'bill' };
 const LATER = 3600; // seconds: longer than any call here may take, so it ends at once
@@ -336,23 +337,17 @@ test('a transfer that is aborted while the client connects is not sent', async (
   assert.equal(gateway.arrived.size, 0);
 });
 
-for (const [looksBack, balances, warnings] of [[true, [1n, 1n, 1n], 0], [false, [1n, 2n, 3n], 1]] as const) {
-  test(`a list of accounts ${looksBack ? 'is' : 'says that it is not'} of one moment`, async (context) => {
-    const warn = context.mock.method(process, 'emitWarning', () => {});
-    gateway.looksBack = looksBack;
-    const listed = [];
-    for await (const { balance } of bank.listAccounts()) listed.push(balance);
-    assert.deepEqual([listed, warn.mock.callCount()], [balances, warnings]);
-  });
-}
+test('a list of accounts is of one moment', async () => {
+  const listed = [];
+  for await (const { balance } of bank.listAccounts()) listed.push(balance);
+  assert.deepEqual(listed, [1n, 1n, 1n]);
+});
 
-test('a list with expiresBefore rejects if an older node answers a later page, or lacks the call', async () => {
-  const ending = { expiresBefore: new Date('2100-01-01') };
-  const accounts = bank.listAccounts(ending);
+test('a list with expiresBefore rejects if a later page ignores it', async () => {
+  const accounts = bank.listAccounts({ expiresBefore: new Date('2100-01-01') });
   assert.equal((await accounts.next()).value?.account, 'a');
-  gateway.knowsExpiresBefore = false;
+  gateway.knows = 'no expiresBefore';
   await assert.rejects(accounts.next(), { reason: 'PROGRAM_TOO_OLD' });
-  await assert.rejects(bank.sumBalances(ending), { reason: 'PROGRAM_TOO_OLD' });
 });
 
 test('a recorded transfer says whether it moved money, and why not', async () => {
@@ -407,15 +402,14 @@ test('the warning of a restore arrives before the first change of the restored b
   assert.deepEqual(seen, ['4', warning, '5', warning, '5']);
 });
 
-test('a watch asks for suffixes, and goes on where they are not known', async () => {
+test('a watch asks for suffixes, and sends them back', async () => {
   const suffix = (gateway.suffix = 'kqzmxwimfhjqtrb');
   const seen: string[] = [];
   for await (const { position } of bank.watch({ after: '3' })) {
-    gateway.suffix = '';
-    if (seen.push(position) === 3) break;
+    if (seen.push(position) === 2) break;
   }
-  assert.deepEqual(seen, [`4-${suffix}`, '5', '6']);
-  assert.deepEqual(gateway.suffixesSent, ['', suffix, '']);
+  assert.deepEqual(seen, [`4-${suffix}`, `5-${suffix}`]);
+  assert.deepEqual(gateway.positionsSent, ['3', `4-${suffix}`]);
 });
 
 test('calls that share a signal add one listener to it, and remove it when the last one ends', async () => {
@@ -630,14 +624,36 @@ test('many transactions are cut into requests by their legs', async () => {
   assert.deepEqual([results.map(({ ok }) => ok), gateway.calls], [[true, true, true, true], 3]);
 });
 
-test('an older gateway is sent no condition that it would ignore', async () => {
+test('the answer of a server that has ignored a condition is refused', async () => {
+  gateway.knows = 'none';
+  for (const method of ['SumBalances', 'ListTransfers']) gateway.serve(`/bank.v1.LedgerService/${method}`, () => Buffer.alloc(0));
+  const expiresBefore = new Date('2100-01-01');
   const calls = [
-    () => bank.getAccountsPage({ prefix: 'shop:' }),
     () => bank.getAccountsPage({ labels: { tier: 'gold' } }),
-    () => bank.getChangesPage({ after: '0', kinds: ['open'] }),
+    () => bank.spend({ from: { prefix: 'credit:' }, to: 'b', amount: 1n }),
+    () => bank.sumBalances({ expiresBefore }),
+    () => bank.sumBalancesAt({ atIndex: 1n, expiresBefore }),
+    ...[{ prefix: 'shop:' }, { labels: { job: '7' } }, { amountMin: 0n }, { amountMax: 9n }].map((search) => () => bank.getTransfersPage(search)),
   ];
-  for (const call of calls) await assert.rejects(call(), /may run an older program/);
-  assert.equal(gateway.calls, 0);
+  for (const call of calls) await assert.rejects(call(), { reason: 'PROGRAM_TOO_OLD' });
+  assert.equal(gateway.moved.size, 0);
+});
+
+test('a late charge names its hold in a check, if the caller may not send the empty transfer', async (context) => {
+  const steady = await startSteadyGateway();
+  const client = new BankClient(steady.address, { timeoutMs: 60_000 });
+  context.after(() => client.close().then(() => steady.stop()));
+  const others = steady.refusalOf;
+  steady.refusalOf = (path, body) => {
+    const sent = path.endsWith('/SubmitTransactions') ? fromBinary(SubmitTransactionsRequestSchema, body).transactions[0]!.legs : [];
+    return sent.some(({ kind }) => kind.case === 'transfer' && kind.value.toCeiling) ? { refuse: 'PERMISSION_DENIED' } : others(path, body);
+  };
+  const hold = { kind: 'hold', to: 'shop', currency: 'EUR', reference: '' };
+  const rows = [{ ...hold, txId: 'expired', from: 'ann', held: 100n }, { ...hold, txId: 'empty', from: 'bob', held: 0n }];
+  const done = await client.settle({ txId: 'job', ok: true, memo: '', reference: '', labels: {}, legs: rows } as never, { amount: 5n, beyondHold: true });
+  assert.deepEqual(done.legs.map(({ kind, from, memo }) => [kind, from, memo]), [
+    ['transfer', 'ann', ''], ['transfer', 'bob', ''], ['check', 'ann', 'charge after the expiry of expired'],
+  ]);
 });
 
 test('a wrong leg or transaction is refused before anything is sent', async () => {

@@ -35,11 +35,11 @@ export class FakeGateway {
   readonly script: (Step | undefined)[] = [];
   outcome: number = TransferStatus.COMMITTED_OK;
   available = 5n;
-  looksBack = true;
-  knowsExpiresBefore = true;
-  /** That it adds to positions if it is asked to; empty: it is of an older version. */
+  /** Which conditions of a list of accounts it knows. */
+  knows: 'all' | 'no expiresBefore' | 'none' = 'all';
+  /** That it adds to positions if it is asked to. */
   suffix = '';
-  readonly suffixesSent: string[] = [];
+  readonly positionsSent: string[] = [];
   /** The position whose page has a rollback. */
   lostPosition = '';
   address = '';
@@ -123,16 +123,16 @@ export class FakeGateway {
   /** Three pages of one account. The log grows with each call, and every balance is the log index. */
   #listAccounts(body: Buffer): Uint8Array {
     const { after, atIndex, expiresBeforeNs } = fromBinary(ListAccountsRequestSchema, body);
-    const index = (this.looksBack && atIndex) || BigInt(this.calls);
-    const page = { accounts: [{ account: { id: `${after}a` }, balance: index }], more: after.length < 2, index };
-    return toBinary(ListAccountsResponseSchema, create(ListAccountsResponseSchema, { ...page, ...(this.knowsExpiresBefore && { expiresBeforeNs }) }));
+    const index = atIndex || BigInt(this.calls);
+    const page = { accounts: [{ account: { id: `${after}a` }, balance: index, ...(this.knows !== 'none' && { available: index }) }], more: after.length < 2, index };
+    return toBinary(ListAccountsResponseSchema, create(ListAccountsResponseSchema, { ...page, ...(this.knows === 'all' && { expiresBeforeNs }) }));
   }
 
   /** One change for each call, without end. */
   #listChanges(body: Buffer): Uint8Array {
-    const { after, afterSuffix, withSuffix } = fromBinary(ListChangesRequestSchema, body);
-    this.suffixesSent.push(afterSuffix);
-    const index = BigInt(after) + 1n;
+    const { after, withSuffix } = fromBinary(ListChangesRequestSchema, body);
+    this.positionsSent.push(after);
+    const index = BigInt(after.split('-')[0]!) + 1n;
     const position = withSuffix && this.suffix ? `${index}-${this.suffix}` : String(index);
     const what = { case: 'transfer' as const, value: create(TransferSchema, { clientTxId: `change ${index}`, status: this.outcome }) };
     const lost = after === this.lostPosition && { rollback: { lastPosition: '2_1' } };

@@ -65,13 +65,13 @@ test('a hold grows, and captures go beyond it', async () => {
   assert.equal((await bank.getTransferStatus('bill#3'))!.kind, 'capture');
 });
 
-test('a settlement charges what an extension has added, and repeats the legs of an older client', async () => {
+test('a settlement charges what an extension has added, and repeats a release that named its amount', async () => {
   const job = await bank.reserve({ from: ['inn'], to: 'guest', amount: 10n });
   await bank.extendHold(job.txId, { amount: 5n });
   assert.equal((await bank.settle(job, { amount: 15n })).legs[0]!.amount, 15n);
   const other = await bank.reserve({ from: ['inn'], to: 'guest', amount: 10n });
-  await bank.release(other.txId, { amount: 10n, txId: 'older' });
-  assert.equal((await bank.settle(other, { amount: 0n, txId: 'older' })).repeated, true);
+  await bank.release(other.txId, { amount: 10n, txId: 'by-amount' });
+  assert.equal((await bank.settle(other, { amount: 0n, txId: 'by-amount' })).repeated, true);
 });
 
 test('a retry of a capture by id gets its first answer after the hold has ended', async () => {
@@ -175,7 +175,7 @@ test('with force or one source, a charge counts whole and as one payment', async
   }
 });
 
-test('a charge that 0.7.0 has paid with transfers gets its outcome', async () => {
+test('a charge that was recorded with transfers gets its outcome', async () => {
   const [plan, paid, to] = ['earlier-plan', 'earlier-paid', 'fees'];
   for (const account of [plan, paid]) await bank.createAccount(account, { initialBalance: 10n });
   const job = await bank.reserve({ from: [plan, paid], to, amount: 8n });

@@ -126,7 +126,7 @@ export async function startSteadyGateway(): Promise<FakeGateway> {
   const outcome = (txId = '') => ({ status: txId === 'poor' ? TransferStatus.COMMITTED_INSUFFICIENT_FUNDS : TransferStatus.COMMITTED_OK, index: 7n, available: 0n, leg: 1 });
   const row = { ...outcome(), leg: 0, source: 'ann', target: 'shop', currency: 'EUR' };
   const recorded = new Map([['order', { ...row, amount: 100n }], ['held', { ...row, kind: 'hold', held: 100n }]]);
-  const account = (id: string) => ({ account: { id }, balance: 100n, currency: 'EUR' });
+  const account = (id: string) => ({ account: { id }, balance: 100n, available: 100n, currency: 'EUR' });
   const openHold = (id: string) => ({ id, source: 'ann', target: 'shop', currency: 'EUR', state: id === 'expired' ? id : 'open', amount: 100n, held: 100n });
   const next = (after: string) => (after === 'last' ? '' : 'last');
 

@@ -18,7 +18,6 @@ import {
   type Transfer,
 } from 'bank-cluster';
 import { refusalOf } from '../dist/refusals.js';
-import { FakeGateway } from './fake_gateway.mjs';
 
 const bank = new BankClient(process.env['BANK_GATEWAY']!, { timeoutMs: 60_000 });
 const pay = (to: string, amount: bigint) => legs.transfer({ from: 'ann', to, amount });
@@ -175,14 +174,6 @@ test('a trial balance goes by value date on request', async () => {
   assert.deepEqual([await balances({ at: '2018-11-03' }), await balances({ at: '9999-12-31' })], [[], [7n, -7n]]);
   assert.deepEqual((await bank.sumBalancesAt(asked)).sums.map((sum) => [sum.balance, sum.positive, sum.accounts]), [[0n, 3n, 2]]);
   for (const wrong of [{ at: new Date() }, { at: undefined }, { by: 'time' }]) await assert.rejects(balances(wrong), TypeError);
-});
-
-test('a gateway without turnover is called too old', async () => {
-  const gateway = await FakeGateway.start();
-  const older = new BankClient(gateway.address);
-  await assert.rejects(older.turnover({ month: '2026-11' }), { reason: 'PROGRAM_TOO_OLD' });
-  await older.close();
-  gateway.stop();
 });
 
 test('an unknown transaction has an error of its own, which older handlers catch', async () => {
