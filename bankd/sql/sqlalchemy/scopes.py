@@ -90,11 +90,6 @@ class Scopes:
             if self._known:
                 outbox_session.close = lambda: None  # type: ignore[method-assign]
                 stack.callback(delattr, outbox_session, "close")
-            # In 0.6.0, a handler had to commit a scoped session that the outbox was not made with. Keep such handlers
-            # working, by turning their commit into a flush.
-            if len(self._known) > len(self._given):
-                outbox_session.commit = outbox_session.flush  # type: ignore[method-assign]
-                stack.callback(delattr, outbox_session, "commit")
             yield
 
 
@@ -228,15 +223,14 @@ def _registry_can_be_patched() -> bool:
 def _session_can_be_patched() -> bool:
     scoped = scoped_session(sessionmaker())
     called = list[str]()
-    vars(scoped()).update(commit=lambda: called.append("commit"), close=lambda: called.append("close"))
-    scoped.commit()
+    vars(scoped()).update(close=lambda: called.append("close"))
     scoped.remove()
-    return called == ["commit", "close"]
+    return called == ["close"]
 
 
 # Each probe tries a patch on objects of its own, and says whether the patch has had its effect. sessions.py runs the
 # probes, and refuses a version of SQLAlchemy on which one fails. The key names the internals for that error.
 PROBES: Final = {
     "`createfunc`, `has`, `set` or `clear` of a scoped session's `registry`": _registry_can_be_patched,
-    "`Session.commit` or `Session.close`": _session_can_be_patched,
+    "`Session.close`": _session_can_be_patched,
 }
