@@ -63,14 +63,14 @@ class Bank:
     async def list_accounts(self, **options: object) -> list[Account]:
         """Return the accounts of all pages."""
         accounts: list[Account] = []
-        after = ""
+        page_token = ""
         while True:
-            asked = self.client.list_accounts(after=after, limit=BATCH_ROWS, read=LINEARIZABLE, **options)
+            asked = self.client.list_accounts(page_token=page_token, limit=BATCH_ROWS, read=LINEARIZABLE, **options)
             page: AccountsPage = await _result(asked)
             accounts += page.accounts
             if not page.more:
                 return accounts
-            after = page.next_after
+            page_token = page.next_page_token
 
     # The lookups with which the client's helpers compute the legs of a spend, a settlement or a refund
     # (client/toolkit/lookups.py). Unlike the `get_*` methods, they raise an error if nothing is found.
