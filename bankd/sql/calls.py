@@ -62,8 +62,7 @@ def reserve(
 
 def settle(reservation: TextLike, amount: IntLike, *, force: bool = False, beyond_hold: bool = False) -> Call:
     """Charge `amount` minor units of the reservation with this id, and release the rest. The amount 0 releases all."""
-    # During a deploy, a process on version 0.6.0 may pick up this entry. It would ignore an argument `beyond_hold`, and
-    # record a refusal. So the call gets another name instead: a process leaves a call with an unknown name pending.
+    # Outbox tables store these names, so they must never change (`plan` in core/requests.py).
     name = "settle_beyond_hold" if flag("beyond_hold", beyond_hold) else "settle"
     reservation, amount = identifier("reservation", reservation), money("amount", amount)
     arguments = {"name": name, "reservation": reservation, "amount": amount, "force": flag("force", force)}
@@ -89,8 +88,6 @@ def reverse_transaction(
     arguments = {"original": original, "amount": refund.amount, "force": flag("force", force)}
     if refund.has_only_amount and refund.payer is None:
         return Call({"name": "reverse_transaction", **arguments}, _sample(1))
-    # As in `settle`, new names keep older processes from sending the call. Version 0.8.0 would ignore `payer`, and
-    # 0.7.0 also `pro_rata`, `currency`, `account` and `prefix`.
     name = "reverse_part" if refund.payer is None else "reverse_for_payer"
     given = refund.given()
     if isinstance(refund.payer, Prefix):

@@ -31,7 +31,7 @@ def test_a_charge_whose_share_was_spent_meanwhile_is_paid_once_under_a_new_id(ap
 
 
 @once
-def test_a_prefix_without_an_open_account_is_a_lack_of_funds_and_stored_as_0_7_0_knows_it(app, ledger):
+def test_a_prefix_without_an_open_account_is_a_lack_of_funds_and_stored_under_its_parent_class(app, ledger):
     ledger.create_account("gone:1")
     ledger.close_account("gone:1")
     for prefix, kind in ("new:", errors.InvalidArgument), ("gone:", errors.AccountClosed):

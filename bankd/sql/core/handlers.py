@@ -56,7 +56,7 @@ class Handlers(Generic[S]):
     def lacking(self, entry: Entry) -> list[str]:
         """Return the handlers that a pending entry needs and this process lacks, such as "on_done('ship')".
 
-        Release 0.6.0 did not store which outcomes had handlers. For its entries, any handler with the name is enough.
+        If the entry does not say which outcomes had handlers, any handler with the name is enough.
         """
         present = self.by_name.get(entry.handler, {})
         needed = entry.handled_outcomes

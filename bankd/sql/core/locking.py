@@ -11,8 +11,7 @@ another caller may take it and add the next entry. On a busy key, the same calle
 that has lost the lock before leaves a *claim* on its keys, with the time of its arrival. Callers that arrived later
 back off until the claim is gone. Only the callers that arrived earlier can then go first, and their number is finite.
 
-Safety does not depend on claims. So it does no harm that clocks differ, that a slow caller is taken for dead, or that
-older releases ignore and overwrite claims.
+Safety does not depend on claims. So it does no harm that clocks differ, or that a slow caller is taken for dead.
 """
 
 import time

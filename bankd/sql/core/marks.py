@@ -3,10 +3,10 @@
 A repair (repair/) must run handlers in the bank's order, and ask the operator before it pays anything that may have
 been paid already.
 
-A *mark* is a row of `bankd_checkpoints`, so it needs no migration. Older releases ignore it. An entry with any mark but
-APPROVED is *in question*. A mark stops senders only while its entry is pending, but stays until a repair succeeds. If
-the handler of a marked entry adds follow-ups, they are marked in the same transaction, so no sender ever sees them
-unmarked. A second row names the entry that has added such a follow-up, for the repair's list (reviews.py).
+A *mark* is a row of `bankd_checkpoints`, so it needs no migration. An entry with any mark but APPROVED is *in
+question*. A mark stops senders only while its entry is pending, but stays until a repair succeeds. If the handler of a
+marked entry adds follow-ups, they are marked in the same transaction, so no sender ever sees them unmarked. A second
+row names the entry that has added such a follow-up, for the repair's list (reviews.py).
 """
 
 from collections.abc import Collection

@@ -57,9 +57,9 @@ class OutboxBase(Generic[S]):
         Only `repair` calls it, for a payment that a restored database has lost. It gets the `Transaction`, and no
         session. It may run more than once, so it must change nothing. In an `AsyncOutbox`, it may be async.
 
-        A payment records its handler's name in a label, except in release 0.8.0 or older, or if its labels are full.
-        The function of `on_lost(None)` gets each lost payment without that label, and returns the name of its handler,
-        or None if it has none.
+        A payment records its handler's name in a label, but that label can be missing, as when its labels are full. The
+        function of `on_lost(None)` gets each lost payment without that label, and returns the name of its handler, or
+        None if it has none.
         """
         name = None if name is None else identifier("the name of a handler", name)
 

@@ -5,8 +5,8 @@ The outbox cannot know what a handler makes of another input, but it sees each `
 payment. It then writes a *review*, and the next repair lists the order for a person (repair/listing.py).
 
 A review is a row of `bankd_checkpoints` that commits with the outcome. So it does not matter whether a repair, a
-worker, a retry or `adopt` has recorded the payment. Older releases ignore the row. A sender cannot tell whether a
-restore has happened, so an everyday `dismiss` writes a review, too, and the next repair lists one order too many.
+worker, a retry or `adopt` has recorded the payment. A sender cannot tell whether a restore has happened, so an
+everyday `dismiss` writes a review, too, and the next repair lists one order too many.
 """
 
 import json
@@ -47,7 +47,7 @@ class Review:
 
 
 async def note(database: Database[S], session: S, review: Review) -> None:
-    """Write a review. If the role may not, log a warning: roles that were set up for older releases must still send."""
+    """Write a review. If the role may not, only log a warning, so that the entry is still finished."""
     await database.execute(session, "SAVEPOINT bankd_review")
     try:
         await database.execute(session, _NOTE, **review._row)

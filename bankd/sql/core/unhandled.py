@@ -5,8 +5,8 @@ the database, `Outbox.adopt` or a changed `Outbox.add` can record the payment's 
 then paid but not delivered, so `Outbox.check` must keep listing it.
 
 Comparing an entry with its payment shows whether the handler was skipped, but `check` cannot look up every entry in the
-bank. So an entry whose handler differs from the label is flagged as a *suspect*, by a row in `bankd_checkpoints`. Older
-releases ignore these rows, and `check(from_start=True)` writes the missing ones.
+bank. So an entry whose handler differs from the label is flagged as a *suspect*, by a row in `bankd_checkpoints`.
+`check(from_start=True)` writes the rows that are missing.
 """
 
 import attrs

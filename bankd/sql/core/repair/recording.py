@@ -304,8 +304,8 @@ class Recorder(Generic[S]):
         """Whether the lack of the label `bankd.then` shows that a payment had no `on_done` handler.
 
         The label can be missing for two other reasons, and both must be ruled out. It may not have fit beside the
-        payment's other labels, so check that the name of every handler would fit. Or release 0.8.0 or an older one,
-        which set no such label, added the entry. So check that the last earlier payment with a handler has the label.
+        payment's other labels, so check that the name of every handler would fit. Or the payment may be from before
+        outboxes set that label. So check that the last earlier payment with a handler has the label.
         """
         if not self._sender.handlers.fit_beside(payment.labels):
             return False
