@@ -320,7 +320,11 @@ class SourcesClosed(AccountClosed, InsufficientFunds):
 
 
 class CurrencyMismatch(InvalidAccount):
-    """One of the two accounts does not have the transfer's currency, which is the default currency if it names none."""
+    """One of the two accounts does not have the transfer's currency, which is the default currency if it names none.
+
+    If the transfer only lacks the currency of both accounts, `metadata["needed_currency"]` has its code. Nothing is
+    recorded then, so send the corrected transfer with the same id.
+    """
 
 
 class AccountFrozen(TransferRefused):

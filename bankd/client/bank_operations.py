@@ -76,7 +76,7 @@ class BankOperations(Client, Protocol):
         Raises:
           InsufficientFunds: the source has too little money that is not reserved by holds. The id is used up.
           InvalidAccount: one of the accounts does not exist, is closed (`AccountClosed`), or has another currency
-            (`CurrencyMismatch`). The id is used up.
+            (`CurrencyMismatch`). The id is used up, unless the call only lacks the `currency` of its accounts.
           LimitExceeded: the target would pass its ceiling (`CeilingExceeded`), a velocity limit refuses
             (`VelocityExceeded`), or a balance would not fit in 64 bits. The id is used up.
           TransferRefused: another rule refuses, as for a frozen account (`AccountFrozen`) or a value date in a closed

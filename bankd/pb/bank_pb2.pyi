@@ -161,7 +161,7 @@ class TransferRequest(_message.Message):
     def __init__(self, to: _Optional[_Union[AccountId, _Mapping]] = ..., amount: _Optional[int] = ..., client_tx_id: _Optional[_Union[ClientTxId, _Mapping]] = ..., memo: _Optional[str] = ..., reference: _Optional[str] = ..., reverses: _Optional[str] = ..., currency: _Optional[str] = ..., **kwargs) -> None: ...
 
 class TransferResponse(_message.Message):
-    __slots__ = ("status", "message", "index", "time_ns", "available", "missing", "repeated", "reason", "currency", "exponent", "exceeded")
+    __slots__ = ("status", "message", "index", "time_ns", "available", "missing", "repeated", "reason", "currency", "exponent", "exceeded", "needed_currency")
     STATUS_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
@@ -173,6 +173,7 @@ class TransferResponse(_message.Message):
     CURRENCY_FIELD_NUMBER: _ClassVar[int]
     EXPONENT_FIELD_NUMBER: _ClassVar[int]
     EXCEEDED_FIELD_NUMBER: _ClassVar[int]
+    NEEDED_CURRENCY_FIELD_NUMBER: _ClassVar[int]
     status: TransferStatus
     message: str
     index: int
@@ -184,7 +185,8 @@ class TransferResponse(_message.Message):
     currency: str
     exponent: int
     exceeded: VelocityUse
-    def __init__(self, status: _Optional[_Union[TransferStatus, str]] = ..., message: _Optional[str] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., available: _Optional[int] = ..., missing: _Optional[_Iterable[str]] = ..., repeated: bool = ..., reason: _Optional[str] = ..., currency: _Optional[str] = ..., exponent: _Optional[int] = ..., exceeded: _Optional[_Union[VelocityUse, _Mapping]] = ...) -> None: ...
+    needed_currency: str
+    def __init__(self, status: _Optional[_Union[TransferStatus, str]] = ..., message: _Optional[str] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., available: _Optional[int] = ..., missing: _Optional[_Iterable[str]] = ..., repeated: bool = ..., reason: _Optional[str] = ..., currency: _Optional[str] = ..., exponent: _Optional[int] = ..., exceeded: _Optional[_Union[VelocityUse, _Mapping]] = ..., needed_currency: _Optional[str] = ...) -> None: ...
 
 class GetTransferStatusRequest(_message.Message):
     __slots__ = ("client_tx_id", "read")

@@ -42,7 +42,7 @@ class SubmitTransfersResponse(_message.Message):
     def __init__(self, index: _Optional[int] = ..., time_ns: _Optional[int] = ..., outcomes: _Optional[bytes] = ..., details: _Optional[_Iterable[_Union[TransferDetail, _Mapping]]] = ..., currencies: _Optional[_Iterable[_Union[Currency, _Mapping]]] = ...) -> None: ...
 
 class TransferDetail(_message.Message):
-    __slots__ = ("row", "index", "time_ns", "available", "differs", "missing", "repeated", "reason", "exceeded")
+    __slots__ = ("row", "index", "time_ns", "available", "differs", "missing", "repeated", "reason", "exceeded", "needed_currency")
     ROW_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
     TIME_NS_FIELD_NUMBER: _ClassVar[int]
@@ -52,6 +52,7 @@ class TransferDetail(_message.Message):
     REPEATED_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     EXCEEDED_FIELD_NUMBER: _ClassVar[int]
+    NEEDED_CURRENCY_FIELD_NUMBER: _ClassVar[int]
     row: int
     index: int
     time_ns: int
@@ -61,7 +62,8 @@ class TransferDetail(_message.Message):
     repeated: bool
     reason: str
     exceeded: _bank_pb2.VelocityUse
-    def __init__(self, row: _Optional[int] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., available: _Optional[int] = ..., differs: _Optional[_Iterable[str]] = ..., missing: _Optional[_Iterable[str]] = ..., repeated: bool = ..., reason: _Optional[str] = ..., exceeded: _Optional[_Union[_bank_pb2.VelocityUse, _Mapping]] = ...) -> None: ...
+    needed_currency: str
+    def __init__(self, row: _Optional[int] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., available: _Optional[int] = ..., differs: _Optional[_Iterable[str]] = ..., missing: _Optional[_Iterable[str]] = ..., repeated: bool = ..., reason: _Optional[str] = ..., exceeded: _Optional[_Union[_bank_pb2.VelocityUse, _Mapping]] = ..., needed_currency: _Optional[str] = ...) -> None: ...
 
 class SubmitTransactionsRequest(_message.Message):
     __slots__ = ("transactions",)
@@ -327,7 +329,7 @@ class SubmitTransactionsResponse(_message.Message):
     def __init__(self, outcomes: _Optional[_Iterable[_Union[TransactionOutcome, _Mapping]]] = ..., currencies: _Optional[_Iterable[_Union[Currency, _Mapping]]] = ...) -> None: ...
 
 class TransactionOutcome(_message.Message):
-    __slots__ = ("status", "reason", "index", "time_ns", "leg", "available", "missing", "differs", "repeated", "amounts", "exceeded", "beyond")
+    __slots__ = ("status", "reason", "index", "time_ns", "leg", "available", "missing", "differs", "repeated", "amounts", "exceeded", "beyond", "needed_currency")
     STATUS_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
@@ -340,6 +342,7 @@ class TransactionOutcome(_message.Message):
     AMOUNTS_FIELD_NUMBER: _ClassVar[int]
     EXCEEDED_FIELD_NUMBER: _ClassVar[int]
     BEYOND_FIELD_NUMBER: _ClassVar[int]
+    NEEDED_CURRENCY_FIELD_NUMBER: _ClassVar[int]
     status: _bank_pb2.TransferStatus
     reason: str
     index: int
@@ -352,7 +355,8 @@ class TransactionOutcome(_message.Message):
     amounts: _containers.RepeatedScalarFieldContainer[int]
     exceeded: _bank_pb2.VelocityUse
     beyond: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, status: _Optional[_Union[_bank_pb2.TransferStatus, str]] = ..., reason: _Optional[str] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., leg: _Optional[int] = ..., available: _Optional[int] = ..., missing: _Optional[_Iterable[str]] = ..., differs: _Optional[_Iterable[str]] = ..., repeated: bool = ..., amounts: _Optional[_Iterable[int]] = ..., exceeded: _Optional[_Union[_bank_pb2.VelocityUse, _Mapping]] = ..., beyond: _Optional[_Iterable[int]] = ...) -> None: ...
+    needed_currency: str
+    def __init__(self, status: _Optional[_Union[_bank_pb2.TransferStatus, str]] = ..., reason: _Optional[str] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., leg: _Optional[int] = ..., available: _Optional[int] = ..., missing: _Optional[_Iterable[str]] = ..., differs: _Optional[_Iterable[str]] = ..., repeated: bool = ..., amounts: _Optional[_Iterable[int]] = ..., exceeded: _Optional[_Union[_bank_pb2.VelocityUse, _Mapping]] = ..., beyond: _Optional[_Iterable[int]] = ..., needed_currency: _Optional[str] = ...) -> None: ...
 
 class GetTransactionRequest(_message.Message):
     __slots__ = ("tx_id", "read", "with_extensions")

@@ -52,7 +52,7 @@ def test_advice_for_an_exchange_does_not_mix_its_currencies(shop):
 @pytest.mark.parametrize(
     ("accounts", "currency", "advice"),
     [
-        (("yen", "desk"), "", 'set currency to "JPY"'),
+        (("yen", "desk"), "USD", 'set currency to "JPY"'),
         (("ann", "shop"), "JPY", "leave out currency"),
         (("ann", "yen"), "", "ann has the default currency and yen has JPY"),
     ],

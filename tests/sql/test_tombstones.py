@@ -1,9 +1,12 @@
-"""A handler of a tenant adds no entry whose id the tenant could neither pay nor use up."""
+"""The outbox uses up the id of each entry that ends without a payment, and adds no entry for which it could not."""
 
 from unittest.mock import patch
 
+import pytest
+
 from bankd import errors
 from bankd.errors import Code, Refusal
+from bankd.sql.core import tombstones
 from bankd.sql.core.bank import Bank
 from tests.sql.apps import move, once
 
@@ -28,3 +31,14 @@ def test_follow_up_without_the_id_prefix_is_refused_unless_an_admin_has_sent_it(
         app.pay("t-a", then="sale")
     assert app.notes() == ["the id fee lacks the id prefix 't-' of this tenant"]
     assert [*app.states()] == ["t-a", "t-a:fee", "sent"]
+
+
+def test_entry_that_lacks_its_currency_is_refused_and_its_id_is_used_up(app, ledger):
+    """The bank leaves such an id free, but an entry cannot be corrected."""
+    ledger.add_currency("JPY", exponent=0)
+    for name in "yen", "desk":
+        ledger.create_account(name, currency="JPY")
+    with pytest.raises(errors.CurrencyMismatch, match='set currency to "JPY", and use a new id'):
+        app.pay("order", move("yen", "desk", 1))
+    assert app.states() == {"order": "refused"}
+    assert tombstones.error_in(ledger.get_transaction("order")).reason == "CURRENCY_MISMATCH"

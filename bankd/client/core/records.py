@@ -153,6 +153,14 @@ def restate(done: Transfer | Transaction, facts: Mapping[str, str] = NO_FIELDS, 
     replace_error(done, reworded(done.error, attrs.evolve(text_of(done.error), **parts), facts))
 
 
+def name_needed_currency(done: Transfer | Transaction, code: str) -> None:
+    """Reword the error of a write that only lacks its currency. The bank has not recorded that refusal (K67)."""
+    leg = done.legs[done.leg - 1] if isinstance(done, Transaction) else done
+    cause = f"{leg.source} and {leg.target} have the currency {code}, but the payment named none"
+    advice, retry = f'set currency to "{code}"', "send it again; its id is still free"
+    restate(done, {"needed_currency": code}, cause=cause, advice=advice, retry=retry)
+
+
 def replace_error(done: Transfer | Transaction, error: BankError) -> None:
     mark_as_write(error)
     object.__setattr__(done, "error", error)

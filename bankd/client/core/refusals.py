@@ -17,7 +17,7 @@ from typing import Final
 
 import attrs
 
-from bankd.base.text.refusal_text import RefusalText, keep_text
+from bankd.base.text.refusal_text import RefusalText, keep_text, text_of
 from bankd.base.text.times import rfc3339
 from bankd.client.results import Transfer
 from bankd.client.toolkit.answers import REPEATED_END
@@ -116,6 +116,11 @@ def reworded(error: BankError, text: RefusalText, facts: Mapping[str, str]) -> B
     """Return an error of the same reason, with `text` as its message, and with `facts` added to its metadata."""
     refusal = attrs.evolve(error.refusal, message=str(text), metadata={**error.metadata, **facts})
     return keep_text(to_error(refusal), text)
+
+
+def with_used_id(error: BankError) -> BankError:
+    """Reword a refusal that has left its id free, for a caller that uses the id up by itself."""
+    return reworded(error, attrs.evolve(text_of(error), retry="use a new id"), {})
 
 
 def _advice(row: Transfer, reason: Reason) -> str:

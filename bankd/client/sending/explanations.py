@@ -57,6 +57,8 @@ async def explain(
     """
     if done.reason not in (*_BY_STATE, *_BY_AMOUNT, Reason.CURRENCY_MISMATCH) or left_s <= 0:
         return
+    if done.error is not None and "needed_currency" in done.error.metadata:  # The node has named the currency.
+        return
     legs = done.legs if isinstance(done, Transaction) else (done,)
     leg = done.legs[done.leg - 1] if isinstance(done, Transaction) else done  # the refused one
     chain = chain_of(leg, legs)

@@ -305,6 +305,7 @@ class RowDetail:
     repeated: bool = False  # the outcome was recorded before, and nothing moved now
     reason: Reason | None = None  # if it says more than the status
     exceeded: LimitUse | None = None  # for VELOCITY_EXCEEDED
+    needed_currency: str = ""  # the currency that the row lacks, if it was refused outside the log (K67)
 
 
 @value_class
@@ -342,6 +343,7 @@ class TransactionDone:
     amounts: tuple[int, ...] = ()
     exceeded: LimitUse | None = None  # as in RowDetail
     beyond: tuple[int, ...] = ()  # what each leg captured in excess of its hold (K62); empty if all are 0
+    needed_currency: str = ""  # as in RowDetail
 
 
 @value_class

@@ -4,7 +4,7 @@ import { unreadable } from './errors.js';
 import { EXPIRES_IN_MS_DEFAULT, NO_END, type AccountState } from './legs.js';
 import { TransferStatus as Status, type GetTransferStatusResponse, type VelocityLimit, type VelocityUse } from './pb/bankd/pb/bank_pb.js';
 import type { Account as AccountMessage, Change as ChangeMessage, Currency as CurrencyMessage, Transfer as ListedMessage } from './pb/bankd/pb/ledger_pb.js';
-import { refusalOf } from './refusals.js';
+import { refusalOf, withNeededCurrency } from './refusals.js';
 import { NO_CEILING, NO_FLOOR } from './results.js';
 import type { Account, Change, ClosedPeriod, Currency, Ending, InCurrency, ListedTransfer, Reason, Reserved, Row, RowKind, Transfer, TransferStatus } from './results.js';
 import type { Limit, LimitUse } from './velocity.js';
@@ -18,6 +18,7 @@ interface Outcome {
   readonly missing?: readonly string[];
   readonly reason?: string;
   readonly exceeded?: VelocityUse | undefined;
+  readonly neededCurrency?: string;
 }
 
 type Placed = Pick<Transfer, 'exponent' | 'kind' | 'leg' | 'legs' | 'caller' | 'asked' | 'continues' | 'atMost' | 'leftOver' | 'settings' | 'hold' | 'held' | 'released' | 'rest' | 'keepOpen' | 'expiresAt' | 'beyondHold' | 'beyond' | 'namedHold'>;
@@ -28,14 +29,15 @@ const ALONE: Placed = {
 };
 const BOUNDS = ['floor', 'ceiling', 'balanceMin', 'balanceMax', 'availableMin', 'availableMax'] as const;
 
-export function toTransfer(row: Row & Partial<Placed>, { status, index, timeNs, available, missing = [], reason, exceeded }: Outcome): Transfer {
+export function toTransfer(row: Row & Partial<Placed>, outcome: Outcome): Transfer {
+  const { status, index, timeNs, available, missing = [], reason, exceeded, neededCurrency = '' } = outcome;
   const name = (Status[status] ?? 'UNKNOWN') as TransferStatus;
   const why = name === 'UNKNOWN' ? undefined : ((reason || name.replace('COMMITTED_', '')) as Reason);
   const transfer = {
     ...ALONE, ...row, status: name, reason: why, index, time: toDate(timeNs), available, missing, exceeded: exceeded && toUse(exceeded),
     ok: name === 'COMMITTED_OK',
   };
-  return transfer.ok ? transfer : { ...transfer, error: refusalOf(transfer) };
+  return transfer.ok ? transfer : { ...transfer, error: withNeededCurrency(refusalOf(transfer), neededCurrency) };
 }
 
 /** The fields that all messages about a recorded row have. */

@@ -139,6 +139,13 @@ export function restated(error: BankError, parts: Partial<RefusalText>, facts: R
   return changed;
 }
 
+/** Reword the refusal of a payment that only lacks this currency. The bank has not recorded it. With '', return the error as it is. */
+export function withNeededCurrency(error: BankError, code: string): BankError {
+  if (!code) return error;
+  const cause = `${error.metadata['from']} and ${error.metadata['to']} have the currency ${code}, but the payment named none`;
+  return restated(error, { cause, advice: `set currency to "${code}"`, retry: 'send it again; its id is still free' }, { needed_currency: code });
+}
+
 /** Like `restated`, with a sentence added to the cause. */
 export function withNote(error: BankError, note: string, facts: Record<string, string>): BankError {
   return restated(error, { cause: `${textOf(error).cause}; ${note}` }, facts);

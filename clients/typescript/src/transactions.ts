@@ -18,7 +18,7 @@ import {
   type TransactionOutcome,
   type Transfer as RowMessage,
 } from './pb/bankd/pb/ledger_pb.js';
-import { idConflict, refusalOf } from './refusals.js';
+import { idConflict, refusalOf, withNeededCurrency } from './refusals.js';
 import type { Transfer } from './results.js';
 
 export const LEGS_MAX = 1000;
@@ -110,7 +110,8 @@ function toResult(asked: Asked, outcome: TransactionOutcome | undefined, currenc
     return { txId: asked.txId, status, reason, ok: true, index, time, memo, reference, valueDate, labels, caller, legs: rows, leg: 0, repeated: outcome.repeated };
   }
   const cause = outcome && rows[outcome.leg - 1];
-  return failed(cause ? refusalOf(cause, rows) : outcomeUnknown('the answer does not say what happened', undefined, { client_tx_id: asked.txId }));
+  if (cause) return failed(withNeededCurrency(refusalOf(cause, rows), outcome.neededCurrency));
+  return failed(outcomeUnknown('the answer does not say what happened', undefined, { client_tx_id: asked.txId }));
 }
 
 /** The row of a leg as the ledger records it, with the outcome of its transaction. */

@@ -69,6 +69,18 @@ test('a refusal names the leg and the cause, and nothing moves', async () => {
   await assert.rejects(bank.createAccount('ann', { floor: 0n }), AccountExistsError);
 });
 
+test('a payment that only lacks its currency keeps its id free', async () => {
+  await bank.createAccount('lacks:a', { currency: 'JPY', floor: -10n });
+  await bank.createAccount('lacks:b', { currency: 'JPY' });
+  const payment = { from: 'lacks:a', to: 'lacks:b', amount: 1n };
+  const message = 'lacks:a and lacks:b have the currency JPY, but the payment named none (set currency to "JPY", and send it again; its id is still free)';
+  await assert.rejects(bank.transfer({ ...payment, txId: 'lacks' }), { name: 'CurrencyMismatchError', message });
+  await assert.rejects(bank.submit({ txId: 'lacks', legs: [legs.transfer(payment)] }), { name: 'CurrencyMismatchError', message });
+  const [row] = await bank.transferMany([{ ...payment, txId: 'lacks' }]);
+  assert.equal(row!.error?.metadata['needed_currency'], 'JPY');
+  assert.equal((await bank.transfer({ ...payment, txId: 'lacks', currency: 'JPY' })).repeated, false);
+});
+
 test('a whole transaction is reversed once, last leg first', async () => {
   await bank.submit({ txId: 'order', legs: [pay('seller', 97n), pay('tax', 3n)] });
   await bank.transfer({ from: 'seller', to: 'ann', amount: 7n, reverses: 'order#1', txId: 'part' });

@@ -90,9 +90,7 @@ def _transaction(chunk: SubmitTransfers, row: int, day: str, first_row: int) -> 
 
 
 def _detail(done: TransactionDone) -> RowDetail:
-    return RowDetail(
-        done.index, done.time_ns, done.available, done.differs, done.missing, done.repeated, done.reason, done.exceeded
-    )
+    return RowDetail(**{name: getattr(done, name) for name in attrs.fields_dict(RowDetail)})
 
 
 @attrs.frozen

@@ -8,6 +8,7 @@ import logging
 
 import trio
 
+from bankd.core.ledger.missing_currency import MissingCurrencies
 from bankd.core.ledger.reads.within import Within
 from bankd.core.replica.effects import Result
 from bankd.errors import Refusal
@@ -35,6 +36,7 @@ class PendingCall:
     note: Note | None = None  # a callback that records the answer in the audit log or a trace
     rights: RightsLookup | None = None  # returns the caller's rights, if they must be checked again for the answer
     within: Within = ()  # the account prefixes that the caller could read when the call was admitted; () means all
+    missing: MissingCurrencies | None = None  # the payments of a write that were kept out of the log
 
     def check_rights(self) -> Refusal | None:
         """Return why the caller may not have the answer, or None. Its rights may have been revoked meanwhile."""

@@ -197,3 +197,24 @@ def test_write_that_would_fit_no_frame_with_its_origin_is_too_large():
 def test_checked_frame_that_ends_early_breaks_the_protocol(body):
     with pytest.raises(ProtocolError):
         split_checked(body)
+
+
+@pytest.mark.clusters
+@in_world()
+async def test_rest_of_a_write_keeps_its_caller_if_a_payment_lacks_its_currency(world, certificates, tokens):
+    protect(world, certificates, tokens)
+    await world.start()
+    await world.wait_leader()
+    yen = Leg(LegKind.CURRENCY, values={"currency": "JPY", "exponent": 0})
+    for node_id in NODES:
+        admin = await connect(world, certificates, node_id, TOKENS[Role.ADMIN])
+        await admin.call(*submit("setup", yen, opening("y1", currency="JPY"), opening("y2", currency="JPY")))
+        method, lacking = submit("lacks", forced("y1", "y2"))
+        _, other = submit(node_id, forced("y1", "y2", currency="JPY"))
+        done = decode_transactions_done((await admin.call(method, lacking + other)).body, 2)
+        assert [(one.reason, one.needed_currency) for one in done.outcomes] == [
+            (Reason.CURRENCY_MISMATCH, "JPY"),
+            (Reason.OK, ""),
+        ]
+    await trio.sleep(1)
+    assert [callers_of(world, node_id) for node_id in NODES] == [("admin",)] * len(NODES)

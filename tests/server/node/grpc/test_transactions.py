@@ -124,3 +124,24 @@ async def test_transactions_under_way_when_the_leader_ends_succeed_once_and_are_
         assert await balance_of(callers, "b") == 4
         [unknown] = await answers_to(world, hasty)
         assert (unknown.reason, unknown.metadata) == ("OUTCOME_UNKNOWN", {"client_tx_id": "hasty"})
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("at_leader", [True, False])
+@in_world()
+async def test_transfer_that_lacks_its_currency_keeps_its_id_free_in_a_bundle(world, at_leader):
+    await world.start()
+    leader = await world.wait_leader()
+    async with callers_of(world, leader if at_leader else world.followers()[0]) as callers:
+        await callers.ask(SUBMIT, YEN)
+
+        async def together(*bodies):
+            answers = await answers_to(world, begin_together(callers, Method.TRANSFER, bodies))
+            responses = map(bank_pb2.TransferResponse.FromString, answers)
+            return [(one.reason, one.needed_currency, one.index > 0) for one in responses]
+
+        lacking, refused, paid = pay("1", 7, "ext", "yen"), ("CURRENCY_MISMATCH", "JPY", False), ("", "", True)
+        assert await together(lacking) == [refused]
+        assert await together(lacking, lacking) == [refused, refused]
+        assert await together(pay("2"), lacking, pay("3")) == [paid, refused, paid]
+        assert await together(pay("1", 7, "ext", "yen", currency="JPY")) == [paid]
