@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from bankd import errors
 from bankd.client import Prefix, TransferRequest
 from bankd.errors import Exit
 from bankd.local import LocalCluster
@@ -101,6 +102,15 @@ const tls = ServerCredentials.createSsl(null, [{ cert_chain: read('n1.pem'), pri
 })();
 """
 
+# Prints the name of each class of errors, and those of the classes that catch it.
+CATCHERS = """
+const classes = Object.entries(require('bank-cluster')).filter(([name]) => name.endsWith('Error'));
+for (const [name, kind] of classes) {
+  const error = new kind({ metadata: {} });
+  console.log(name, ...classes.filter(([, other]) => error instanceof other).map(([catcher]) => catcher));
+}
+"""
+
 pytestmark = pytest.mark.tools
 
 
@@ -128,6 +138,15 @@ def test_its_files_import_each_other_in_no_circle():
 @pytest.mark.parametrize("subject", ["client", "every_method"])
 def test_the_client_passes_its_own_tests(subject):
     run("node", "--test", f"build/{subject}.test.mjs")
+
+
+@pytest.mark.usefixtures("typescript")
+@pytest.mark.parametrize("parent", ["TransferRefused", "LimitExceeded", "NotFound", "AccountNotFound"])
+def test_a_class_of_errors_catches_the_same_errors_as_in_python(parent):
+    lines = [line.split() for line in run("node", "-e", CATCHERS).splitlines()]
+    in_node_js = {name: f"{parent}Error" in catchers for name, *catchers in lines if name != "BankError"}
+    classes = {name: getattr(errors, name.removesuffix("Error")) for name in in_node_js}
+    assert in_node_js == {name: issubclass(kind, getattr(errors, parent)) for name, kind in classes.items()}
 
 
 @pytest.mark.usefixtures("typescript")

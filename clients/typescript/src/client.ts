@@ -404,8 +404,8 @@ export class BankClient {
   /**
    * Move money, once, however often it is sent with the same `txId`.
    *
-   * Rejects with a `TransferRefusedError` (`InsufficientFundsError`, `InvalidAccountError`, `LimitExceededError`, `InvalidReversalError`) if the
-   * ledger refused, and with an `OutcomeUnknownError` if the money may have moved: then call again with the same `txId`.
+   * Rejects with a `TransferRefusedError`, such as an `InsufficientFundsError`, if the ledger refused, and with an `OutcomeUnknownError` if the
+   * money may have moved: then call again with the same `txId`.
    */
   async transfer(transfer: TransferRequest, options: CallOptions = {}): Promise<SentTransfer> {
     return this.#calls.asOneCall((caller) => this.#transfer(caller, transfer, options));

@@ -41,14 +41,17 @@ export class BankError extends Error {
 /** The request is wrong whatever the ledger holds. Its id stays unused. */
 export class InvalidArgumentError extends BankError {}
 
-/** The account does not exist. */
-export class AccountNotFoundError extends BankError {}
+/** What the call names does not exist. The subclass says what it is. */
+export class NotFoundError extends BankError {}
 
-/** No transfer or transaction has this id. Like every error with the code NOT_FOUND, it is an `AccountNotFoundError`. */
-export class TransferNotFoundError extends AccountNotFoundError {}
+/** A read named an account that does not exist. A write rejects with an `InvalidAccountError` instead. */
+export class AccountNotFoundError extends NotFoundError {}
 
-/** No hold has this id. Like every error with the code NOT_FOUND, it is an `AccountNotFoundError`. */
-export class HoldNotFoundError extends AccountNotFoundError {}
+/** No transfer or transaction has this id. */
+export class TransferNotFoundError extends NotFoundError {}
+
+/** No hold has this id. */
+export class HoldNotFoundError extends NotFoundError {}
 
 /** The account was opened before, by another request. */
 export class AccountExistsError extends BankError {}
@@ -104,10 +107,10 @@ export class InsufficientFundsError extends TransferRefusedError {
   }
 }
 
-/** The `spendUntil` of the source had passed, so it had nothing available. It is a `LimitExceededError`, too. */
+/** The `spendUntil` of the source had passed, so it had nothing available. */
 export class AccountExpiredError extends InsufficientFundsError {}
 
-/** One of the two accounts does not exist, or both. */
+/** The write named an account that it cannot use. Without a subclass, one of the two accounts does not exist, or both. */
 export class InvalidAccountError extends TransferRefusedError {
   /** Those that did not exist then. */
   get missing(): string[] {
@@ -115,14 +118,11 @@ export class InvalidAccountError extends TransferRefusedError {
   }
 }
 
-/** A balance would have left the range of 64 bits. */
-export class LimitExceededError extends TransferRefusedError {
-  // A class can have only one parent. Programs older than `AccountExpiredError` catch that refusal as this class, so
-  // `instanceof` must accept it.
-  static override [Symbol.hasInstance](error: unknown): boolean {
-    return super[Symbol.hasInstance](error) || (this === LimitExceededError && error instanceof AccountExpiredError);
-  }
-}
+/**
+ * The write would have exceeded a limit. Without a subclass, a balance would have left the range of 64 bits. The status
+ * COMMITTED_LIMIT_EXCEEDED is wider: other refusals have it too, such as that of a frozen account.
+ */
+export class LimitExceededError extends TransferRefusedError {}
 
 /** One of the two accounts is closed. */
 export class AccountClosedError extends InvalidAccountError {}
@@ -131,7 +131,7 @@ export class AccountClosedError extends InvalidAccountError {}
 export class CurrencyMismatchError extends InvalidAccountError {}
 
 /** The source's state does not allow debits, or the target's state does not allow credits. */
-export class AccountFrozenError extends LimitExceededError {}
+export class AccountFrozenError extends TransferRefusedError {}
 
 /** The target would have passed its ceiling. */
 export class CeilingExceededError extends LimitExceededError {
@@ -150,7 +150,7 @@ export class CeilingExceededError extends LimitExceededError {
 }
 
 /** A `check` leg found a value outside its limits. */
-export class CheckFailedError extends LimitExceededError {
+export class CheckFailedError extends TransferRefusedError {
   /** The balance or the available amount, in minor units. */
   get found(): bigint {
     return BigInt(this.metadata['available'] ?? 0);
@@ -158,31 +158,31 @@ export class CheckFailedError extends LimitExceededError {
 }
 
 /** This leg had no effect, because another leg of its transaction was refused. This error is never thrown. */
-export class OtherLegRefusedError extends LimitExceededError {}
+export class OtherLegRefusedError extends TransferRefusedError {}
 
 /** An `open` leg named an account that exists. */
-export class AccountTakenError extends LimitExceededError {}
+export class AccountTakenError extends TransferRefusedError {}
 
 /** The account cannot be closed, because its balance is not 0, or because a hold from or to it has not ended. */
-export class AccountNotEmptyError extends LimitExceededError {}
+export class AccountNotEmptyError extends TransferRefusedError {}
 
 /** An account would have had more than 16 labels, or more than 512 bytes of them. */
 export class TooManyLabelsError extends LimitExceededError {}
 
 /** An `open` leg named a currency that the bank does not have. */
-export class UnknownCurrencyError extends LimitExceededError {}
+export class UnknownCurrencyError extends TransferRefusedError {}
 
 /** The bank has this code with other settings, or its default currency has another code. */
-export class CurrencyExistsError extends LimitExceededError {}
+export class CurrencyExistsError extends TransferRefusedError {}
 
 /** The bank has 1000 currencies, which is the limit. */
 export class TooManyCurrenciesError extends LimitExceededError {}
 
 /** The hold has ended, is past its expiry, was never placed, or has other accounts. `getHold` says which. */
-export class HoldNotOpenError extends LimitExceededError {}
+export class HoldNotOpenError extends TransferRefusedError {}
 
 /** The hold had less left than the amount. It is still open. */
-export class HoldExceededError extends LimitExceededError {
+export class HoldExceededError extends TransferRefusedError {
   /** What was left, in minor units. */
   get held(): bigint {
     return BigInt(this.metadata['available'] ?? 0);
@@ -199,10 +199,10 @@ export class TooManyHoldPartsError extends LimitExceededError {}
 export class TooManyHoldExtensionsError extends LimitExceededError {}
 
 /** The value date is in a closed period. Send the payment again with a later value date and a new id. */
-export class PeriodClosedError extends LimitExceededError {}
+export class PeriodClosedError extends TransferRefusedError {}
 
 /** The day cannot be closed before it has ended in every time zone, which is at 12:00 UTC on the next day. */
-export class PeriodNotOverError extends LimitExceededError {}
+export class PeriodNotOverError extends TransferRefusedError {}
 
 /** A velocity limit of one of the two accounts was reached. */
 export class VelocityExceededError extends LimitExceededError {
@@ -269,6 +269,7 @@ const CLASS_BY_REASON: Readonly<Record<string, typeof BankError>> = {
   INVALID_REVERSAL: InvalidReversalError,
   LIMIT_EXCEEDED: LimitExceededError,
   NOT_A_TRANSFER: NotATransferError,
+  ACCOUNT_NOT_FOUND: AccountNotFoundError,
   TRANSFER_NOT_FOUND: TransferNotFoundError,
   HOLD_NOT_FOUND: HoldNotFoundError,
 };
@@ -299,7 +300,7 @@ const CLASS_OF_RECORDED: Readonly<Record<string, typeof BankError>> = {
 const CLASS_BY_CODE: Partial<Record<Code, typeof BankError>> = {
   INVALID_ARGUMENT: InvalidArgumentError,
   DEADLINE_EXCEEDED: DeadlineExceededError,
-  NOT_FOUND: AccountNotFoundError,
+  NOT_FOUND: NotFoundError,
   ALREADY_EXISTS: AccountExistsError,
   PERMISSION_DENIED: NotAllowedError,
   RESOURCE_EXHAUSTED: OverloadedError,
@@ -309,9 +310,15 @@ const CLASS_BY_CODE: Partial<Record<Code, typeof BankError>> = {
 
 /** The error of the class that fits. A recorded row has a `status`, which decides if its reason is newer than this client. */
 export function toError(refusal: Refusal, cause?: unknown, status?: string): BankError {
-  const recorded = status === undefined ? undefined : (CLASS_OF_RECORDED[refusal.reason] ?? CLASS_BY_REASON[status.replace('COMMITTED_', '')]);
+  const recorded = status === undefined ? undefined : classOfRecorded(refusal.reason, status);
   const kind = recorded ?? CLASS_BY_REASON[refusal.reason] ?? CLASS_BY_CODE[refusal.code] ?? BankError;
   return new kind(refusal, cause);
+}
+
+function classOfRecorded(reason: string, status: string): typeof BankError | undefined {
+  // Many refusals have this status although they are not about a limit.
+  const byStatus = status === 'COMMITTED_LIMIT_EXCEEDED' ? TransferRefusedError : CLASS_BY_REASON[status.replace('COMMITTED_', '')];
+  return CLASS_OF_RECORDED[reason] ?? CLASS_BY_REASON[reason] ?? byStatus;
 }
 
 /** The error of a call that the client itself finds invalid. */

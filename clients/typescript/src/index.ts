@@ -29,6 +29,7 @@ export {
   LimitExceededError,
   NotAllowedError,
   NotATransferError,
+  NotFoundError,
   OtherLegRefusedError,
   OutcomeUnknownError,
   OverloadedError,

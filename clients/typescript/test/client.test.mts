@@ -613,10 +613,11 @@ test('an answer that does not say what happened to a transaction is an unknown o
   }
 });
 
-test('a reason that is newer than the client has the class of its status', async () => {
-  gateway.script.push(answerWith({ status: 4, reason: 'PERIOD_CLOSED', leg: 2 }));
-  const error = await failure(bank.submit(ORDER), LimitExceededError);
-  assert.deepEqual([error.reason, error.leg], ['PERIOD_CLOSED', 2]);
+test('a reason that is newer than the client is a refusal, and has the class of its status unless that is about limits', async () => {
+  for (const [status, name] of [[3, 'InvalidAccountError'], [4, 'TransferRefusedError']] as const) {
+    gateway.script.push(answerWith({ status, reason: 'OF_TOMORROW', leg: 2 }));
+    await assert.rejects(bank.submit(ORDER), { name, reason: 'OF_TOMORROW', leg: 2 });
+  }
 });
 
 test('many transactions are cut into requests by their legs', async () => {

@@ -28,7 +28,7 @@ test('spendUntil is set, shown, enforced and removed', async () => {
   assert.deepEqual(await shown(), Array(2).fill([PAST, true, 0n]));
   const error = await bank.transfer({ from: 'gift', to, amount: 4n }).catch((thrown: unknown) => thrown);
   const kinds = [AccountExpiredError, InsufficientFundsError, LimitExceededError, AccountFrozenError];
-  assert.deepEqual([kinds.map((kind) => error instanceof kind), (error as AccountExpiredError).shortfall], [[true, true, true, false], 4n]);
+  assert.deepEqual([kinds.map((kind) => error instanceof kind), (error as AccountExpiredError).shortfall], [[true, true, false, false], 4n]);
   assert.equal((error as AccountExpiredError).metadata['shortfall'], '4');
   assert.deepEqual((await bank.updateAccount('gift', { spendUntil: NEVER })).legs[0]!.settings, { spendUntil: NEVER });
   assert.deepEqual(await shown(), Array(2).fill([undefined, false, 9n]));

@@ -8,11 +8,13 @@ import {
   BankClient,
   CeilingExceededError,
   CurrencyMismatchError,
+  HoldNotFoundError,
   IdConflictError,
   InvalidReversalError,
   legs,
   NO_FLOOR,
   NotATransferError,
+  NotFoundError,
   TransferNotFoundError,
   type Leg,
   type Transfer,
@@ -188,8 +190,12 @@ test('a trial balance goes by value date on request', async () => {
   for (const wrong of [{ at: new Date() }, { at: undefined }, { by: 'time' }]) await assert.rejects(balances(wrong), TypeError);
 });
 
-test('an unknown transaction has an error of its own, which older handlers catch', async () => {
-  await assert.rejects(bank.reverseTransaction('never'), (error) => error instanceof TransferNotFoundError && error instanceof AccountNotFoundError);
+test('an unknown transaction, hold and account each have an error of their own, with one parent', async () => {
+  const kinds = [NotFoundError, TransferNotFoundError, HoldNotFoundError, AccountNotFoundError];
+  const caughtBy = (call: Promise<unknown>) => call.catch((error: unknown) => kinds.filter((kind) => error instanceof kind));
+  assert.deepEqual(await caughtBy(bank.reverseTransaction('never')), [NotFoundError, TransferNotFoundError]);
+  assert.deepEqual(await caughtBy(bank.capture('never')), [NotFoundError, HoldNotFoundError]);
+  assert.deepEqual(await caughtBy(bank.getBalance('never')), [NotFoundError, AccountNotFoundError]);
 });
 
 test('a history is searched by a prefix, labels and amounts', async () => {
