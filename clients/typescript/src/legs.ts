@@ -273,7 +273,7 @@ function waterfall(given: WaterfallFields): Leg[] {
 
 /** The sources or the targets of a chain, each as an object. */
 function withCaps(name: string, accounts: readonly (string | AtMost)[]): { account: string; atMost?: bigint }[] {
-  if (!Array.isArray(accounts)) throw new TypeError(`${name} must be an array such as ['gift:4', 'wallet:ann'], not ${check.shown(accounts)}`);
+  if (!Array.isArray(accounts)) throw new TypeError(`${name} must be an array such as [{ account: 'gift:4', atMost: 5_00n }, 'wallet:ann'], not ${check.shown(accounts)}`);
   return Array.from(accounts, (one: string | AtMost) => {
     if (typeof one !== 'object' || one === null) return { account: one };
     const { account, atMost } = check.withFields('an account with a cap', one, { account: true, atMost: true });

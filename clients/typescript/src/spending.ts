@@ -80,7 +80,7 @@ export interface Source {
 
 export function checkPrefix(from: unknown): string {
   if (typeof from !== 'object' || from === null || !('prefix' in from)) {
-    throw new TypeError(`from must be an array of accounts, or an object such as { prefix: 'credit:ann:' }, not ${check.shown(from)}`);
+    throw new TypeError(`from must be an array such as [{ account: 'gift:4', atMost: 5_00n }, 'wallet:ann'], or an object such as { prefix: 'credit:ann:' }, not ${check.shown(from)}`);
   }
   const prefix = check.text('prefix', check.withFields('from', from, { prefix: true }).prefix);
   if (prefix === '') throw new RangeError('the prefix is empty, which would spend from every account of the bank');

@@ -657,6 +657,18 @@ test('a late charge names its hold in a check, if the caller may not send the em
   ]);
 });
 
+test('sources or targets with amounts in an object or a Map are refused, and the error names atMost', async () => {
+  const refusal = { name: 'TypeError', message: /atMost/ };
+  for (const amounts of [{ gift: 5n }, new Map([['gift', 5n]]), [['gift', 5n]], [{ gift: 5n }]] as never[]) {
+    const payment = { from: amounts, to: 'shop', amount: 9n };
+    await assert.rejects(bank.spend(payment), refusal);
+    await assert.rejects(bank.reserve(payment), refusal);
+    await assert.rejects(bank.waterfall({ from: 'ann', to: amounts, amount: 9n }), refusal);
+    assert.throws(() => legs.spend(payment), refusal);
+  }
+  assert.equal(gateway.calls, 0);
+});
+
 test('a wrong leg or transaction is refused before anything is sent', async () => {
   const wrong: [() => unknown, RegExp][] = [
     [() => legs.transfer({ from: 'a', to: 'b', amount: 1 as never }), /amount must be a bigint/],
