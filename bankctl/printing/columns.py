@@ -15,8 +15,8 @@ import attrs
 from bankd.base.text.spreadsheet import exactly_for_spreadsheet, for_spreadsheet
 from bankd.base.text.times import rfc3339
 from bankd.base.text.units import byte_size, format_money
-from bankd.core.velocity import Limit, LimitUse
 from bankd.types import AGE_UNKNOWN_MS, DEFAULT_CURRENCY, NO_CEILING, NO_END, NO_FLOOR
+from bankd.values.velocity_limits import Limit, LimitUse
 
 Labels = tuple[tuple[str, str], ...]
 Velocity = tuple[Limit, ...] | tuple[LimitUse, ...] | LimitUse

@@ -11,7 +11,8 @@ from typing import Final
 from bankctl.printing.columns import Kind, Row, decimal_in, money_in, to_the_millisecond
 from bankd.client.toolkit.answers import use_json
 from bankd.client.toolkit.causes import used_text
-from bankd.core.velocity import NO_LIMITS, Limit, LimitUse
+from bankd.core.velocity import NO_LIMITS
+from bankd.values.velocity_limits import Limit, LimitUse
 
 
 def limit_text(limit: Limit, row: Row) -> str:

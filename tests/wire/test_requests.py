@@ -10,7 +10,7 @@ from bankd.core.versions import Versions
 from bankd.errors import Code, Refusal
 from bankd.pb import bank_pb2, ledger_pb2
 from bankd.status import Newcomer
-from bankd.types import BATCH_TRANSFERS_MAX, ID_BYTES_MAX, LINEARIZABLE, Lease
+from bankd.types import BATCH_TRANSFERS_MAX, ID_BYTES_MAX, LINEARIZABLE
 from bankd.wire import client_codec, requests
 from bankd.wire.entries import decode_batch, encode_batch_head, wrap_command
 from bankd.wire.frames import FRAME_BYTES_MAX, HEADER_BYTES, REQUEST_BYTES_MAX
@@ -119,11 +119,7 @@ def test_reads_arrive_with_their_mode(name, mode):
     assert page == Read(ListAccounts(name, 7, True), mode)
 
 
-def test_lease_read_is_sent_as_a_linearizable_one_which_released_nodes_answer():
-    assert client_codec.encode_get_balance("a", Lease()) == client_codec.encode_get_balance("a", LINEARIZABLE)
-
-
-def test_lease_read_of_another_client_arrives_as_a_linearizable_one():
+def test_lease_read_over_grpc_arrives_as_a_linearizable_one():
     request = bank_pb2.GetBalanceRequest(account={"id": "a"}, read={"mode": bank_pb2.LEASE})
     assert decode_request(Method.GET_BALANCE, request.SerializeToString()) == Read(GetBalance("a"), LINEARIZABLE)
 

@@ -256,7 +256,13 @@ def balance(
     else:
         try:
             found = bank.get_balance_at(
-                account, time=before_ns, index=at_index, by=by, timezone=timezone, read=read, timeout_s=context.left_s()
+                account,
+                at=before_ns,
+                at_index=at_index,
+                by=by,
+                timezone=timezone,
+                read=read,
+                timeout_s=context.left_s(),
             )
         except AccountNotFound as error:
             if by_value_date or before_ns is None:

@@ -253,7 +253,7 @@ class Load:
         after = self._plan.prefix
         while len(balances) < self._plan.accounts:
             limit = min(PAGE_ROWS, self._plan.accounts - len(balances))
-            page = await self._client.list_accounts(after=after, limit=limit)
+            page = await self._client.list_accounts(page_token=after, limit=limit)
             if not page.accounts:
                 break
             balances |= {account.account: account.balance for account in page.accounts}

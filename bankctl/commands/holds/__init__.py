@@ -175,7 +175,7 @@ def pages(
     while remaining is None or remaining > 0:
         rows = min(remaining or PAGE_ROWS, PAGE_ROWS)
         timeout_s = context.at_most_s(LOOK_UP_S)
-        page = context.bank.list_holds(account=account, after=after, limit=rows, read=read, timeout_s=timeout_s)
+        page = context.bank.list_holds(account, page_token=after, limit=rows, read=read, timeout_s=timeout_s)
         if len(indexes) == 1 and page.index not in indexes:
             context.printer.warn(MIXED_MOMENTS)
         indexes.add(page.index)

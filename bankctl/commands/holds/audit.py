@@ -82,7 +82,7 @@ class HoldAudit:
         after, more = "", True
         while more:
             page = self._context.bank.list_holds(
-                after=after, limit=PAGE_ROWS, read=LINEARIZABLE, timeout_s=self._left_s()
+                page_token=after, limit=PAGE_ROWS, read=LINEARIZABLE, timeout_s=self._left_s()
             )
             for row in self._rows_until(page.index):
                 is_covered = hold_id(row) <= after
@@ -117,7 +117,7 @@ class HoldAudit:
         after, more = "", True
         while more:
             page = self._context.bank.list_accounts(
-                after=after, limit=PAGE_ROWS, read=LINEARIZABLE, timeout_s=self._left_s()
+                page_token=after, limit=PAGE_ROWS, read=LINEARIZABLE, timeout_s=self._left_s()
             )
             self._catch_up(page.index, compared_until=after)
             for account in page.accounts:

@@ -13,7 +13,7 @@ from typing import Any, Final, TypeVar
 from bankd.client.toolkit.argument_types import IntLike
 from bankd.client.toolkit.arguments import day, moment, money, one_of, text, whole
 from bankd.core.labels import pack_labels
-from bankd.core.velocity import DIRECTIONS, PERIODS, UTC_OFFSETS_MINUTES, Limit, pack_limits
+from bankd.core.velocity import DIRECTIONS, PERIODS, UTC_OFFSETS_MINUTES, pack_limits
 from bankd.types import (
     BALANCE_MAX,
     EXPIRES_IN_MS_DEFAULT,
@@ -26,6 +26,7 @@ from bankd.types import (
     ReadMode,
     TransferStatus,
 )
+from bankd.values.velocity_limits import Limit
 
 T = TypeVar("T")
 

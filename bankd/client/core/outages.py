@@ -9,7 +9,7 @@ Threads and signal handlers use this without a lock. The atomic operations of di
 from typing import TYPE_CHECKING, Any, Final
 
 from bankd.errors import Code, Refusal
-from bankd.types import Lease, Linearizable
+from bankd.types import Linearizable
 from bankd.wire.methods import WRITES
 
 if TYPE_CHECKING:
@@ -81,7 +81,7 @@ def _needs_leader(call: "ClientCall[Any]") -> bool:
     from bankd.wire.requests import decode_request
 
     request = decode_request(call.method, call.body)
-    return isinstance(request, Read) and isinstance(request.mode, Linearizable | Lease)
+    return isinstance(request, Read) and isinstance(request.mode, Linearizable)
 
 
 def _logger() -> "Logger":

@@ -21,7 +21,6 @@ from bankd.base.text.refusal_text import RefusalText, keep_text, text_of
 from bankd.base.text.times import rfc3339
 from bankd.client.results import Transfer
 from bankd.client.toolkit.answers import REPEATED_END
-from bankd.core.velocity import LimitUse
 from bankd.errors import BankError, Code, Refusal
 from bankd.types import (
     CALLER_HOLDS_FEW,
@@ -36,6 +35,7 @@ from bankd.types import (
     LegKind,
     Reason,
 )
+from bankd.values.velocity_limits import LimitUse
 from bankd.wire.refusal_codec import to_error
 
 # The errors with these reasons have the refused amount in `metadata["needed"]`.

@@ -31,9 +31,10 @@ from bankd.client.operations import Client, countdown
 from bankd.client.results import Account, Transfer
 from bankd.client.sending.past_accounts import ACCOUNTS_READ_MAX, PastAccounts
 from bankd.client.transaction_results import Transaction
-from bankd.core.velocity import LimitUse, period_end_ns
+from bankd.core.velocity import period_end_ns
 from bankd.errors import BankError, InsufficientFunds
 from bankd.types import BALANCE_MAX, NO_CEILING, AccountState, Reason
+from bankd.values.velocity_limits import LimitUse
 
 LOOK_S_MAX: Final = 1.0  # for all reads together; short, because they only delay a refusal that is already final
 

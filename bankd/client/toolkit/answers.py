@@ -8,10 +8,10 @@ from collections.abc import Sequence
 from typing import Final
 
 from bankd.base.text.times import rfc3339
-from bankd.core.velocity import LimitUse
 from bankd.errors import BankError, Code, InvalidArgument, Refusal
 from bankd.types import AtLeast, Bounded, ReadMode
 from bankd.values.json_result import Json
+from bankd.values.velocity_limits import LimitUse
 
 # The outcome of a request that was skipped because an earlier one had failed.
 NOT_SENT: Final = Refusal(Code.UNAVAILABLE, "NOT_SENT", "not sent", retryable=True)

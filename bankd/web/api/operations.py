@@ -121,6 +121,11 @@ def _arguments(given: Mapping[str, Any]) -> dict[str, Any]:
     return arguments
 
 
+def _with_page_token(given: Mapping[str, Any]) -> dict[str, Any]:
+    """Pass `after` as the client's `page_token`. In a list by ids, the token is the id that the page follows."""
+    return {"page_token" if name == "after" else name: value for name, value in given.items()}
+
+
 def _with_cap(account: str | bodies.AtMost) -> str | AtMost:
     return account if isinstance(account, str) else AtMost(account["account"], account["at_most"])
 
@@ -206,7 +211,8 @@ async def list_accounts(bank: BankClient, given: queries.AccountsQuery) -> objec
 
     They come in byte order of their ids. With `next`, all pages have the balances of the same moment.
     """
-    return await bank.list_accounts(**given, timeout_s=HISTORY_S if "at" in given or "at_index" in given else None)
+    timeout_s = HISTORY_S if "at" in given or "at_index" in given else None
+    return await bank.list_accounts(**_with_page_token(given), timeout_s=timeout_s)
 
 
 @_operation("GET /v1/accounts/{id}", answers.Account)
@@ -396,7 +402,7 @@ async def create_hold(bank: BankClient, given: bodies.NewHold, key: str) -> obje
 @_operation("GET /v1/holds", answers.HoldsPage)
 async def list_holds(bank: BankClient, given: queries.HoldsQuery) -> object:
     """List the holds that have not ended."""
-    return await bank.list_holds(**given)
+    return await bank.list_holds(**_with_page_token(given))
 
 
 @_operation("GET /v1/holds/{id}", answers.Hold)

@@ -83,7 +83,7 @@ async def find_accounts(
     async def read(after: str, count: int) -> tuple[Sequence[Account], str]:
         asked = SCAN_BATCH_ROWS if keep else count
         page = await bank.list_accounts(
-            after=after, limit=asked, prefix=prefix, labels=labels, system=True, expires_before=expires_before
+            page_token=after, limit=asked, prefix=prefix, labels=labels, system=True, expires_before=expires_before
         )
         rows = [*filter(keep, page.accounts)]
         return truncate_page(rows, count, page.next_after if page.more else "", lambda one: one.account)
@@ -141,7 +141,7 @@ async def _look_up_below_prefixes(
     spellings = {name, f"{name}:", name.lower(), f"{name.lower()}:"}
 
     async def read(after: str, count: int) -> tuple[Sequence[Account], str]:
-        page = await bank.list_accounts(after=after, limit=ROWS)
+        page = await bank.list_accounts(page_token=after, limit=ROWS)
         prefixes = {one.account.partition(":")[0] + ":" for one in page.accounts if ":" in one.account}
         # The ids that the next round skips are never seen, so take the page's last id as a sample of them, and search
         # below all of its prefixes. For example, `shop:credit:42` gives `shop:` and `shop:credit:`.
@@ -175,7 +175,7 @@ async def find_holds(
     """Find open holds, each with its memo. `at_least` is a log index that the answering node must have applied."""
 
     async def read(after: str, count: int) -> tuple[Sequence[tuple[Hold, str]], str]:
-        page = await bank.list_holds(account, after=after, limit=count, at_least=at_least)
+        page = await bank.list_holds(account, page_token=after, limit=count, at_least=at_least)
         # Only a hold's row has its memo. Read the rows from a state as new as the page. The last argument supplies the
         # timeout of each call, and None means the client's default.
         reader = PaymentReader(NodeReads(bank, AtLeast(LogIndex(page.index)), lambda: None))
