@@ -11,7 +11,6 @@ These words recur here, and in commands/batch:
 - A row without a `tx_id` gets a *computed id*, which `computed_ids` derives from all payments of the file. The
   parameter `run` is the name given with --run or --batch-id, which goes into each computed id.
 - An id is *on record* if the ledger has an outcome for it, even a refusal. That outcome is the row's *record*.
-- A *reading* is one way to parse a file. Another release or other flags may parse the same file into other payments,
-  with other ids. `older_versions` describes the readings of earlier releases.
+- A *reading* is one way to parse a file. Other flags may parse the same file into other payments, with other ids.
 - An *export* is a file of recorded rows that bankctl has written, and that is now copied into a bank (`recorded`).
 """

@@ -44,10 +44,10 @@ class EitherPrefix:
         return found
 
 
-def request_of(payment: Payment, accounts: tuple[str, str], tx_id: str, optional: Values) -> TransferRequest:
-    """Return the request for a payment. It does not name the default currency, so older clusters accept it."""
+def request_of(payment: Payment, accounts: tuple[str, str], tx_id: str) -> TransferRequest:
+    """Return the request for a payment. It does not name the default currency, which may have no code."""
     code = "" if payment.currency.is_default else payment.currency.code
-    return TransferRequest(*accounts, payment.amount, tx_id, currency=code, **optional)
+    return TransferRequest(*accounts, payment.amount, tx_id, currency=code, **payment.optional)
 
 
 def written_values(holder: Transfer | TransferRequest) -> Values:

@@ -91,7 +91,7 @@ class Payment:
     was_forced: bool = False  # the ledger recorded it, or the hold that it captures, as forced
     is_forced: bool = False  # it is sent with `force`
     swapped_date: str = ""  # the value date as the other --date-order reads it
-    in_0_2_0: "Payment | None" = None  # the row as early builds of 0.2.0 parsed it (`older_versions`), if that differs
+    hashed: "Payment | None" = None  # the row as it is parsed for its computed id (`as_hashed`), if that differs
 
     @property
     def row_id(self) -> str:

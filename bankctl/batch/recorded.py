@@ -99,9 +99,8 @@ def as_recorded(
 
     `forced_holds` has the ids of forced holds, whose captures count as forced.
 
-    A row with an id such as order-7#2 becomes leg 2 of the transaction order-7. Such a leg drops `in_0_2_0`, the row as
-    early builds of 0.2.0 parsed it. With --ignore transaction, `keeps_transactions` is false, and each leg stays a
-    transfer of its own.
+    A row with an id such as order-7#2 becomes leg 2 of the transaction order-7. Such a leg is hashed as it is sent.
+    With --ignore transaction, `keeps_transactions` is false, and each leg stays a transfer of its own.
     """
     was_forced = has_force(record) or str(record.get("hold")) in forced_holds
     payment = attrs.evolve(payment, time=str(record.get("time", "")), was_forced=was_forced)
@@ -115,7 +114,7 @@ def as_recorded(
     match = _LEG_ID.fullmatch(payment.tx_id)
     if match is None or int(match[2]) > legs:
         raise ValueError(f"tx_id: {payment.tx_id!r} is not the id of one of {legs} legs ({WRITE_AGAIN})")
-    return attrs.evolve(payment, tx_id=match[1], transaction=match[1], leg=int(match[2]), legs=legs, in_0_2_0=None)
+    return attrs.evolve(payment, tx_id=match[1], transaction=match[1], leg=int(match[2]), legs=legs, hashed=None)
 
 
 def to_count(record: Record, column: str, limit: int) -> int:

@@ -81,9 +81,8 @@ def choose_ids(
 ) -> Ids:
     """Return the ids of a file. If it was sent before, these are the ids that it had then, so no row is paid again.
 
-    `payments` and `hashed` are the same rows, read in two ways. `payments` is what will be sent. `hashed` is how early
-    builds of 0.2.0 read the file (`older_versions.payments_in_0_2_0`). The ids are computed from `hashed`, so that an
-    upgrade does not change them.
+    `payments` and `hashed` are the same rows, read in two ways. `payments` is what will be sent. The ids are computed
+    from `hashed`, which is the result of `as_hashed`.
 
     Raises:
       BatchInvalid: it was sent before without some of its columns, or with other labels.
@@ -185,8 +184,8 @@ def with_apostrophes(row: Payment) -> Payment:
 
 
 def with_apostrophe(text: str) -> str:
-    """Escape a text for CSV, and read it back by the former rule, which kept the apostrophe of '@ann."""
-    return from_spreadsheet(for_spreadsheet(text), formerly=True)
+    """Escape a text for CSV, and read it back by the rule for the hash, which keeps the apostrophe of '@ann."""
+    return from_spreadsheet(for_spreadsheet(text), keep_before_at=True)
 
 
 def in_other_format(row: Payment) -> Payment:
@@ -252,34 +251,6 @@ def subsets_of(columns: Sequence[str]) -> Iterator[tuple[str, ...]]:
     """Yield every choice of at least one column, the smallest first."""
     for count in range(1, len(columns) + 1):
         yield from combinations(columns, count)
-
-
-def refuse_ignored_columns(
-    payments: Sequence[Payment],
-    payments_by_ignored_columns: Mapping[tuple[str, ...], Sequence[Payment]],
-    run: str | None,
-    ledger: Records,
-) -> None:
-    """Refuse a file that was sent before with columns that `--ignore` names now. It would be paid again.
-
-    `payments_by_ignored_columns` maps the names of some ignored columns to the file's payments when those columns are
-    read, too. All payments are given as they are hashed.
-
-    Raises:
-      BatchInvalid: it is such a file.
-      BankError: the ledger could not be asked.
-    """
-    if not payments_by_ignored_columns or not needs_ids(payments):
-        return
-    own = Ids(payments, run)
-    for columns, rows in payments_by_ignored_columns.items():
-        earlier = Ids(rows, run)
-        if earlier.first_row_ids() == own.first_row_ids():  # The columns are empty.
-            continue
-        # A file that was also started without the columns may be resumed.
-        if earlier.was_started(ledger) and not own.was_started(ledger):
-            resume_hint = f"leave {','.join(columns)} out of --ignore"
-            refuse(Spelling(rows, earlier), columns, f"with its {plurals(columns)}", resume_hint)
 
 
 def refuse_other_details(spelling: Spelling, ledger: Records) -> None:

@@ -1,4 +1,4 @@
-"""Copies of a bank, and files that the first builds of 0.2.0 sent: those read `'@ann` and `ann ` in another way."""
+"""Copies of a bank, and cells such as `'@ann` and `ann `, which are hashed in another form than they are sent."""
 
 import csv
 import json
@@ -28,7 +28,7 @@ def balances(bank):
 
 
 def computed_id(lines, number):
-    """Return the id that the first builds gave to a row. `lines` has the values of all rows as they read them."""
+    """Return the id of a row. `lines` has the values of all rows as they are hashed."""
     content = "".join(sorted("\0".join(line) + "\n" for line in lines))
     return f"batch-{sha256(content.encode()).hexdigest()[:32]}-{number}"
 
@@ -36,40 +36,22 @@ def computed_id(lines, number):
 @pytest.mark.parametrize("memo", ["'@ann", "''@ann", "a;'@b", "'＠ann"])
 def test_a_file_without_ids_that_was_sent_half_way_continues(ask, bank, memo):
     lines = [("acct1", "acct2", amount, "", memo) for amount in ("100", "200")]
-    bank.transfer("acct1", "acct2", 100, tx_id=computed_id(lines, 1), memo=memo)
+    bank.transfer("acct1", "acct2", 100, tx_id=computed_id(lines, 1), memo=memo.replace("'", "", 1))
     ran = ask(SEND, stdin=f"from,to,amount,memo\nacct1,acct2,1.00,{memo}\nacct1,acct2 ,2.00,{memo}\n".encode())
     assert (ran.exit, ran.err) == (Exit.OK, "2 rows: 1 already paid, 1 committed\n")
     assert bank.get_transfer_status(computed_id(lines, 2)).memo == memo.replace("'", "", 1)
     assert balances(bank)["acct2"] == 300
 
 
-def test_a_new_file_gets_the_ids_that_the_first_builds_would_give_it(ask, bank):
-    """So they cannot pay it again either."""
+def test_a_memo_is_hashed_with_its_apostrophe_and_sent_without(ask, bank):
     ask(SEND, stdin=b"from,to,amount,memo\nacct1,acct2,1.00,'@ann\n")
     assert bank.get_transfer_status(computed_id([("acct1", "acct2", "100", "", "'@ann")], 1)).memo == "@ann"
 
 
-@pytest.mark.parametrize(
-    ("cell", "recorded"),
-    [("'@ann", "'@ann"), (" '@ann ", "'@ann"), (" '@ann ", " '@ann "), ("'@ann", " '@ann"), ("ann ", "ann")],
-)
-def test_an_id_is_found_as_any_earlier_program_has_recorded_it(ask, bank, cell, recorded):
-    bank.transfer("acct1", "acct2", 100, tx_id=recorded)
-    ran = ask(SEND, stdin=f"from,to,amount,tx_id\nacct1,acct2,1.00,{cell}\n".encode())
-    assert (ran.exit, balances(bank)["acct2"]) == (Exit.OK, 100)
-
-
-def test_a_row_that_one_program_was_refused_and_the_next_has_paid_is_not_paid_again(ask, bank):
-    bank.try_transfer("acct1", " acct2", 100, tx_id=" '@ann")
-    bank.transfer("acct1", "acct2", 100, tx_id="'@ann")
-    ran = ask(SEND, stdin=b"from,to,amount,tx_id\nacct1, acct2,1.00, '@ann\n")
-    assert (ran.exit, balances(bank)["acct2"]) == (Exit.OK, 100)
-
-
-def test_a_reversal_finds_the_transfer_under_its_former_id(ask, bank):
-    bank.transfer("acct1", "acct2", 100, tx_id="'@ann")
-    ran = ask(SEND, stdin=b"from,to,amount,reverses\nacct2,acct1,1.00,'@ann\n")
-    assert (ran.exit, balances(bank)["acct2"]) == (Exit.OK, 0)
+def test_a_row_whose_memo_is_on_record_with_its_apostrophe_is_a_conflict(ask, bank):
+    bank.transfer("acct1", "acct2", 100, tx_id=computed_id([("acct1", "acct2", "100", "", "'@ann")], 1), memo="'@ann")
+    ran = ask(SEND, stdin=b"from,to,amount,memo\nacct1,acct2,1.00,'@ann\n")
+    assert (ran.exit, balances(bank)["acct2"]) == (Exit.ID_CONFLICT, 100)
 
 
 def test_an_account_keeps_the_apostrophe_before_its_at_sign(ask, bank):
@@ -137,20 +119,3 @@ def test_no_id_is_used_up_while_an_account_of_the_copy_is_missing(ask, bank, ser
     ran = ask(SEND, stdin=f"{EXPORTED}t1,acct1,{name},1.00,COMMITTED_OK\n".encode())
     assert (ran.exit, server.batch_rows) == (Exit.USAGE, [])
     assert f"-:2: to: there is no account {name!r} (open the accounts first" in ran.err
-
-
-def test_a_copy_that_has_renamed_an_account_continues_and_makes_no_money_twice(ask, bank):
-    row = sha256(b"ann\x00500").hexdigest()[:32]
-    bank.create_account("ann", initial_balance=500, request_id=f"import-{row}")
-    bank.transfer("acct1", "ann", 100, tx_id="t1")
-    imported = ask(IMPORT, stdin=b"account,initial_balance,created_index\nann ,5.00,1\n")
-    assert "warning: an earlier bankctl has opened 'ann ' as 'ann'" in imported.err
-    paid = ask(SEND, stdin=f"{EXPORTED}t1,acct1,ann ,1.00,COMMITTED_OK\nt2,acct1,ann ,2.00,COMMITTED_OK\n".encode())
-    assert (imported.exit, paid.exit) == (Exit.OK, Exit.OK)
-    assert balances(bank) == {"acct1": 950, "acct2": 0, "ann": 800}
-
-
-def test_an_account_of_a_similar_name_that_was_opened_in_another_way_is_not_taken_for_the_row(ask, bank):
-    bank.create_account("ann", initial_balance=500)
-    assert ask(IMPORT, stdin=b"account,initial_balance,created_index\nann ,5.00,1\n").exit is Exit.OK
-    assert balances(bank)["ann "] == 500

@@ -3,8 +3,7 @@
 A spreadsheet runs a cell that begins like a formula, and converts one that looks like a number or a date. An apostrophe
 in front prevents both. A text that has such an apostrophe already gets another one, so reading is the exact inverse.
 
-For example, =A1 is written as '=A1, and '=A1 as ''=A1. The patterns that end in _FORMERLY are the rules of early builds
-of 0.2.0, which `from_spreadsheet` still needs.
+For example, =A1 is written as '=A1, and '=A1 as ''=A1.
 """
 
 import re
@@ -15,16 +14,16 @@ from typing import Final
 # rely on that spelling.
 _SIGNS: Final = r"[=+\-\t\r\uFF1D\uFF0B\uFF0D]"
 _FORMULA_START: Final = rf"(?:{_SIGNS}|(?!@opening\Z)[@\uFF20])"
-# In the old rule, an @ began a formula only if a parenthesis followed.
-_FORMULA_START_FORMERLY: Final = rf"(?:{_SIGNS}|[@\uFF20][^(\uFF08]*[(\uFF08])"
+# In the narrow rule, which `keep_before_at` selects, an @ begins a formula only if a parenthesis follows.
+_FORMULA_START_NARROW: Final = rf"(?:{_SIGNS}|[@\uFF20][^(\uFF08]*[(\uFF08])"
 _FORMULA: Final = re.compile(rf"'*{_FORMULA_START}")  # the start of a formula, after any number of apostrophes
-_FORMULA_FORMERLY: Final = re.compile(rf"'*{_FORMULA_START_FORMERLY}")
+_FORMULA_NARROW: Final = re.compile(rf"'*{_FORMULA_START_NARROW}")
 # A spreadsheet that splits cells at `;` starts a new cell there, even within our quotes.
 # So a;=A1 is written as a;'=A1. _NEXT_CELL finds the `;` of the first form, and _ESCAPED_CELL the `;'` of the second.
 # Both look ahead for the start of a formula, after any number of apostrophes and quotes.
 _NEXT_CELL: Final = re.compile(rf";(?=['\"]*{_FORMULA_START})")
 _ESCAPED_CELL: Final = re.compile(rf";'(?=['\"]*{_FORMULA_START})")
-_ESCAPED_CELL_FORMERLY: Final = re.compile(rf";'(?=['\"]*{_FORMULA_START_FORMERLY})")
+_ESCAPED_CELL_NARROW: Final = re.compile(rf";'(?=['\"]*{_FORMULA_START_NARROW})")
 
 # A number in scientific notation, such as 1.23457E+11: one digit, optional decimals, and an exponent of 2 or 3 digits.
 _SHORTENED: Final = re.compile(r"[0-9](?:[.,][0-9]+)?E\+[0-9]{2,3}", re.ASCII)
@@ -75,21 +74,21 @@ def column_for_spreadsheet(texts: Sequence[str]) -> Sequence[str]:
     return texts
 
 
-def from_spreadsheet(cell: str, *, formerly: bool = False) -> str:
+def from_spreadsheet(cell: str, *, keep_before_at: bool = False) -> str:
     """Return the text without the apostrophes that the functions above add.
 
-    With `formerly`, the cell is read as by the first builds of 0.2.0, which kept the apostrophe of '@ann. `bankctl
-    batch` derives the idempotency keys of rows from that result, so the old rule must never change.
+    With `keep_before_at`, the apostrophe of '@ann stays. `bankctl batch` derives the idempotency keys of rows from that
+    result, so it must never change.
     """
     if "'" not in cell:
         return cell
-    formula, escaped_cell = (_FORMULA_FORMERLY, _ESCAPED_CELL_FORMERLY) if formerly else (_FORMULA, _ESCAPED_CELL)
+    formula, escaped_cell = (_FORMULA_NARROW, _ESCAPED_CELL_NARROW) if keep_before_at else (_FORMULA, _ESCAPED_CELL)
     text = cell[1:] if cell.startswith("'") and (formula.match(cell) or _is_converted(cell)) else cell
     return escaped_cell.sub(";", text)
 
 
 def has_at_sign(text: str) -> bool:
-    """Return whether the text contains an at sign, the only character that `formerly` treats differently."""
+    """Return whether the text contains an at sign, the only character that `keep_before_at` treats differently."""
     return "@" in text or "\N{FULLWIDTH COMMERCIAL AT}" in text
 
 

@@ -2,21 +2,16 @@
 
 import json
 from functools import partial
-from hashlib import sha256
 from itertools import groupby
 
 import pytest
 
-from bankctl.batch.ids import requests_for
-from bankctl.batch.payment_file import read_batch
-from bankctl.batch.source.table import FILE_BYTES_MAX, Source
+from bankctl.batch.source.table import FILE_BYTES_MAX
 from bankctl.batch.tally import CHUNK_ROWS
 from bankctl.ledger.lookups import ONE_BY_ONE_MAX
 from bankd.base.text.spreadsheet import for_spreadsheet, from_spreadsheet
-from bankd.core.ledger.commands import SubmitTransfers
 from bankd.core.versions import CLUSTER_VERSION_NEWEST, REVERSALS_SINCE
 from bankd.errors import Code, Exit, Refusal
-from bankd.types import AccountId, TxId
 from tests import ROOT
 from tests.bankctl.harness import bankctl
 from tests.client.fake_server import Answer, DropAfter, NeverAnswer, Refuse
@@ -341,121 +336,14 @@ def test_a_lost_answer_is_not_mistaken_for_an_earlier_payment(ask, server):
 @pytest.mark.parametrize("steps", [0, 1, 2])
 def test_nothing_is_sent_when_the_ledger_cannot_be_asked_first(ask, server, steps):
     denied = Refuse(Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", "not allowed"))
-    server.script(*[Answer()] * steps, denied)  # the id of 0.1.0, the written id with a space, the last index
+    server.script(*[Answer()] * steps, denied)  # two former ids, and the last index
     ran = ask("batch - --format csv -o json", stdin=GOOD)
     assert ran.exit is Exit.NOT_ALLOWED
     assert [(row["status"], row["error"]) for row in ran.json["rows"]] == [("UNKNOWN", "PERMISSION_DENIED")] * 2
     assert server.batch_rows == []
 
 
-# What version 0.1.0 recorded. It took names and written ids as they stood, and made the others from the file's bytes.
-
-Row = tuple[str, str, int, str]
-
-
-@pytest.fixture
-def recorded(server):
-    """Have these transfers on record."""
-
-    def record(*rows):
-        sources, targets, amounts, tx_ids = zip(*rows, strict=True)
-        server.bank.apply(
-            SubmitTransfers(
-                list(map(TxId, tx_ids)), list(map(AccountId, sources)), list(map(AccountId, targets)), list(amounts)
-            )
-        )
-
-    return record
-
-
-def old_id(content, number):
-    return f"batch-{sha256(content).hexdigest()[:32]}-{number}"
-
-
-def paid(ask, content, form="csv"):
-    """What acct2 has after the file was sent once, and after it was sent twice."""
-    balances = []
-    for _ in range(2):
-        ask(f"batch - --format {form}", stdin=content)
-        balances.append(ask("balance acct2 -o json").json["balance"])
-    return balances
-
-
-def test_a_file_that_version_0_1_0_sent_half_way_continues_under_its_old_ids(ask, recorded):
-    content = b"from,to,amount,tx_id\nacct1,acct2,1.00,own\nacct1,acct2,2.00,\nacct1,acct2,4.00,\n"
-    recorded(("acct1", "acct2", 100, "own"), ("acct1", "acct2", 200, old_id(content, 2)))
-    assert paid(ask, content) == ["700", "700"]
-    assert ask(f"status {old_id(content, 3)}").exit is Exit.OK
-
-
-def test_a_first_row_that_version_0_1_0_was_refused_also_tells_its_file(ask, recorded):
-    content = b"from,to,amount\nacct2,acct1,99.00\nacct1,acct2,2.00\n"
-    recorded(("acct2", "acct1", 9900, old_id(content, 1)), ("acct1", "acct2", 200, old_id(content, 2)))
-    assert paid(ask, content) == ["200", "200"]
-
-
-def test_only_a_row_that_was_refused_for_spaces_in_a_name_is_paid_again(ask, recorded):
-    content = b"from,to,amount\nacct1, acct2,1.00\nacct1,acct2,2.00\nacct1,acct2 ,99.00\n"
-    recorded(
-        ("acct1", " acct2", 100, old_id(content, 1)),
-        ("acct1", "acct2", 200, old_id(content, 2)),
-        ("acct1", "acct2 ", 9900, old_id(content, 3)),
-    )
-    assert paid(ask, content) == ["300", "300"]
-
-
-@pytest.mark.parametrize(
-    ("typed", "expected"),
-    [(" rent-1", "200"), ("rent-1 ", "200"), (' "rent-1"', "200"), (" ", "200"), (" rent-2", "400")],
-)
-def test_a_written_id_is_asked_for_as_it_was_typed(ask, recorded, typed, expected):
-    recorded(("acct1", "acct2", 200, typed if expected == "200" else "rent-2 "))
-    assert paid(ask, f"from,to,amount,tx_id\nacct1,acct2,2.00,{typed}\n".encode()) == [expected, expected]
-
-
-def test_a_written_id_that_names_another_payment_is_a_conflict_with_its_spaces_too(ask, recorded):
-    recorded(("acct1", "acct2", 200, " rent-1"))
-    assert (
-        ask("batch - --format csv", stdin=b"from,to,amount,tx_id\nacct1,acct2,3.00, rent-1\n").exit is Exit.ID_CONFLICT
-    )
-
-
-@pytest.mark.parametrize("on_record", [[1], [3], [1, 2, 3]])
-def test_a_payment_is_found_though_the_space_in_its_id_was_removed_since(ask, recorded, on_record):
-    recorded(*[("acct1", "acct2", 1, f" t{number}") for number in on_record])
-    assert paid(ask, many_rows(3)) == ["3", "3"]
-
-
-def test_a_row_that_was_refused_for_spaces_is_paid_once_they_are_removed(ask, recorded):
-    recorded(("acct1", " acct2", 1, " t1"))
-    assert paid(ask, many_rows(1)) == ["1", "1"]
-
-
-def test_an_id_that_is_on_record_as_written_is_not_taken_for_one_with_a_space(ask, recorded):
-    recorded(("acct1", "acct2", 500, " t1"), ("acct1", "acct2", 1, "t1"))
-    assert "already paid" in ask("batch - --format csv", stdin=many_rows(1)).out
-
-
-def test_the_first_and_the_last_id_tell_that_none_had_a_space():
-    asked = []
-
-    class EmptyLedger:
-        def accounts(self, names):
-            return set()
-
-        def transfers(self, tx_ids):
-            asked.extend(tx_ids)
-            return {}
-
-    content = many_rows(100)
-    requests_for(read_batch(Source(content, "csv")), lambda row: (row.source, row.target), content, None, EmptyLedger())
-    assert sorted(asked) == [" t1", " t100"]
-
-
-def test_many_typed_ids_are_asked_for_side_by_side(ask, recorded, server):
-    count = ONE_BY_ONE_MAX + 10
-    recorded(*[("acct1", "acct2", 1, f" t{number}") for number in range(1, count, 2)])
-    assert paid(ask, many_rows(count).replace(b",t", b", t")) == [str(count)] * 2
+# Ids and names with spaces
 
 
 def test_one_typed_id_that_cannot_be_asked_for_keeps_all_rows_back(ask, server):
@@ -516,7 +404,7 @@ def test_a_file_may_have_references_beside_or_without_memos(ask, server):
     as_memo = content.replace(b"reference", b"memo")
     assert "1 committed" in ask("batch - --format csv", stdin=as_memo).err
     both = b"from,to,amount,memo,reference\nacct1,acct2,1.00,rent,inv-7\n"
-    assert "1 committed" in ask("batch - --format csv --ignore memo,reference", stdin=both).err
+    assert "sent before with its references" in ask("batch - --format csv --ignore memo,reference", stdin=both).err
     ran = ask("batch - --format csv", stdin=both)
     assert "sent before without its memos (to go on with it, add --ignore memo;" in ran.err
 

@@ -1,7 +1,4 @@
-"""The built-in formats of East Asian and Thai Excel: a date is a date, and a file that was paid is not paid again.
-
-bankctl 0.4.0 read these formats as General. So it sent what is still sent for the same workbook with the format 0.
-"""
+"""The built-in formats of East Asian and Thai Excel: a date is a date, and a number is a number."""
 
 from datetime import date
 
@@ -49,7 +46,7 @@ def test_no_date_or_percentage_is_paid_as_an_amount(ask, bank):
     assert bank.get_balance("acct2").balance == 0
 
 
-def test_thai_numbers_are_amounts_with_the_ids_that_they_had(ask, bank):
+def test_thai_numbers_are_amounts_with_the_ids_of_plain_numbers(ask, bank):
     for format_id in (GENERAL, 59, 60, 61, 62, 69, 70):
         assert ask("batch -", stdin=workbook(AS_AMOUNT, format_id)).exit is Exit.OK
     assert bank.get_balance("acct2").balance == 200
@@ -61,11 +58,10 @@ def test_date_is_a_value_date(ask, bank):
 
 
 @pytest.mark.parametrize("rows", FILES.values(), ids=FILES)
-def test_file_is_refused_if_new_and_not_paid_again_if_sent_before(ask, bank, rows):
+def test_date_is_refused_as_a_number_even_if_that_number_was_paid(ask, bank, rows):
     assert ask("batch -", stdin=workbook(rows, MONTH_AND_DAY)).exit is Exit.USAGE
     assert ask("batch -", stdin=workbook(rows, GENERAL)).exit is Exit.OK
-    ran = ask("batch -", stdin=workbook(rows, MONTH_AND_DAY))
-    assert (ran.exit, "3 has a local format, but counts as a plain number" in ran.err) == (Exit.OK, True)
+    assert ask("batch -", stdin=workbook(rows, MONTH_AND_DAY)).exit is Exit.USAGE
     assert bank.get_balance("acct2").balance == 200
 
 
@@ -75,22 +71,11 @@ def test_ignoring_the_column_of_dates_does_not_pay_the_file_again(ask, bank):
     assert bank.get_balance("acct2").balance == 200
 
 
-def test_date_is_not_paid_to_finish_a_file_that_was_begun(ask, bank, monkeypatch):
-    with monkeypatch.context() as patch:
-        patch.setattr("bankctl.batch.plan.Plan.chunks", lambda plan: iter([[next(plan.steps())]]))
-        ask("batch -", stdin=workbook(AS_AMOUNT, GENERAL))
-    ran = ask("batch -", stdin=workbook(AS_AMOUNT, MONTH_AND_DAY))
-    assert (ran.exit, bank.get_balance("acct2").balance) == (Exit.USAGE, 100)
-    assert "line 2 is paid already, and an edit or other --units can pay it again" in ran.err
-    assert "(send the unpaid rows alone)" in ran.err
+def test_flag_names_a_heading_that_is_a_date_by_its_number(ask):
+    book = workbook([["from", "to", styled(46357)], ROW], MONTH_AND_DAY)
+    assert ask("batch - --column 46357=amount", stdin=book).exit is Exit.OK
 
 
-def test_date_opens_no_account_and_an_opened_one_stays(ask, bank):
+def test_date_opens_no_account(ask):
     rows = [["account", "initial_balance"], [styled(46357), "5.00"]]
-    formats = (MONTH_AND_DAY, GENERAL, MONTH_AND_DAY)
-    assert [ask("account import -", stdin=workbook(rows, one)).exit for one in formats] == [
-        Exit.USAGE,
-        Exit.OK,
-        Exit.OK,
-    ]
-    assert bank.get_balance("46357").balance == 500
+    assert ask("account import -", stdin=workbook(rows, MONTH_AND_DAY)).exit is Exit.USAGE

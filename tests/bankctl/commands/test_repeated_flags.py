@@ -20,7 +20,6 @@ tx_id,transaction,from,to,amount,memo,reference,value_date,labels,note
 """
 WITHOUT_IDS = DETAILED.format("", "", "")
 WITH_IDS = DETAILED.format("a", "a", "b")
-KEPT = "an earlier bankctl has sent this file with only the last --ignore"
 
 
 @pytest.fixture
@@ -91,41 +90,34 @@ def test_a_column_that_is_ignored_twice_gets_one_warning(send):
         ("memo", "reference,note"),
     ],
 )
-def test_a_file_that_was_sent_with_only_the_last_ignore_keeps_its_ids(send, bank, content, first, last, name):
-    """Up to 0.11.0, the repeated flag meant what the first command here means."""
+def test_a_file_is_not_paid_again_with_one_more_ignore(send, bank, content, first, last, name):
     content = content.replace("\na,", "\nacme:a,").replace("\nb,", "\nacme:b,")
     assert send(content, f"--ignore {last} {name}").exit is Exit.OK
-    ran = send(content, f"--ignore {first} --ignore {last} {name}")
-    assert (ran.exit, "2 already paid" in ran.err, KEPT in ran.err) == (Exit.OK, True, True)
+    assert send(content, f"--ignore {first} --ignore {last} {name}").exit in (Exit.USAGE, Exit.ID_CONFLICT)
+    assert "2 already paid" in send(content, f"--ignore {last} {name}").err
     assert bank.get_balance("acct2").balance == 6_00
 
 
-@pytest.mark.parametrize("content", [WITHOUT_IDS, WITH_IDS], ids=["computed ids", "written ids"])
-@pytest.mark.parametrize("first", ["memo", "value_date", "labels"])
-def test_a_file_that_was_sent_with_every_ignore_is_not_taken_for_an_older_one(send, bank, content, first):
-    flags = f"--ignore {first} --ignore note --label job=7"
-    assert send(content, flags).exit is Exit.OK
-    ran = send(content, flags)
-    assert (ran.exit, "2 already paid" in ran.err, KEPT in ran.err) == (Exit.OK, True, False)
+@pytest.mark.parametrize("kept", ["memo", "reference", "memo,transaction", "memo,reference,transaction"])
+def test_the_refusal_names_the_ignored_columns_that_the_file_was_sent_with(send, kept):
+    hashed = ["memo", "reference", "transaction"]
+    send(WITHOUT_IDS, f"--ignore note,{','.join(name for name in hashed if name not in kept)}".rstrip(","))
+    assert f"leave {kept} out of --ignore;" in send(WITHOUT_IDS, f"--ignore note,{','.join(hashed)}").err
 
 
-def test_each_month_that_was_sent_with_only_the_last_ignore_keeps_its_own_ids(send, bank):
+def test_no_month_is_paid_again_without_its_value_dates(send, bank):
     months = [WITHOUT_IDS, WITHOUT_IDS.replace("11-30", "12-31")]
-    for content in months:
-        send(content, "--ignore note")
-    for content in months:
-        assert "2 already paid" in send(content, "--ignore value_date --ignore note").err
+    for flags in ("--ignore note", "--ignore value_date --ignore note"):
+        for content in months:
+            send(content, flags)
     assert bank.get_balance("acct2").balance == 12_00
 
 
-def test_an_earlier_ignore_cannot_drop_the_ids_of_a_new_file(send):
-    flags = "--ignore tx_id --ignore note"
-    assert "tx_id: decides what is paid" in send(WITH_IDS, flags).err
-    send(WITH_IDS, "--ignore note")
-    assert "2 already paid" in send(WITH_IDS, flags).err
+def test_an_earlier_ignore_cannot_drop_the_ids(send):
+    assert "tx_id: decides what is paid" in send(WITH_IDS, "--ignore tx_id --ignore note").err
 
 
-def test_a_workbook_that_was_sent_with_only_the_last_ignore_keeps_the_zeros_of_its_references(send, bank):
+def test_a_workbook_is_recognized_by_the_zeros_of_its_ignored_references(send, bank):
     styles = (
         '<styleSheet><numFmts><numFmt numFmtId="164" formatCode="000000"/></numFmts>'
         '<cellXfs><xf numFmtId="0"/><xf numFmtId="164"/></cellXfs></styleSheet>'
@@ -134,7 +126,7 @@ def test_a_workbook_that_was_sent_with_only_the_last_ignore_keeps_the_zeros_of_i
     content = zipped({**parts_of(rows), "xl/styles.xml": styles})
     send(content, "--ignore note", "batch -")
     assert [payment.reference for payment in bank.iter_payments("acct2")] == ["000101"]
-    assert "1 already paid" in send(content, "--ignore reference --ignore note", "batch -").err
+    assert "sent before with its references" in send(content, "--ignore reference --ignore note", "batch -").err
 
 
 @pytest.mark.parametrize(
