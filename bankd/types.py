@@ -22,7 +22,7 @@ __all__ = [
     "LABELS_MAX", "LEGS_MAX", "LINEARIZABLE", "MEMO_BYTES_MAX", "NO_CEILING", "NO_END", "NO_FLOOR", "NO_STARTS",
     "OPENING_ACCOUNT", "PAYMENT_KINDS", "REFERENCE_BYTES_MAX", "REVERSALS_MAX", "ROW_ID_CONFLICT", "ROW_MALFORMED",
     "SPEND_UNTIL_MIN", "TIME_NS_MAX", "TYPE_CHECKING", "VELOCITY_LIMITS_MAX", "AccountId", "AccountState", "AtLeast",
-    "Bounded", "ClusterId", "Currency", "DirectoryId", "HoldState", "Incarnation", "Json", "Lease", "LegKind",
+    "Bounded", "ClusterId", "Currency", "DirectoryId", "HoldState", "Incarnation", "Json", "LegKind",
     "Linearizable", "LogIndex", "NodeId", "ReadMode", "Reason", "Report", "Stale", "Start", "Starts", "Term", "TimeNs",
     "TransferStatus", "TxId", "frozen", "json_result", "no_report",
 ]  # fmt: skip
@@ -282,14 +282,6 @@ class Linearizable:
 
 
 @attrs.frozen
-class Lease:
-    """Works exactly like `Linearizable`.
-
-    A true lease read would rely on the leader's clock, and nodes trust no clock.
-    """
-
-
-@attrs.frozen
 class Bounded:
     """Any node may answer if its state is at most `max_age_ms` milliseconds old, as confirmed by a quorum."""
 
@@ -312,6 +304,6 @@ class Stale:
     """Any node answers immediately, even without a quorum. The response includes its log index and its age."""
 
 
-ReadMode = Linearizable | Lease | Bounded | AtLeast | Stale
+ReadMode = Linearizable | Bounded | AtLeast | Stale
 
 LINEARIZABLE: Final = Linearizable()

@@ -72,7 +72,7 @@ class RecordedClient:
         request_id = TxId(self.bank.make_tx_id())
         operation = Open(AccountId(account), balance, request_id)
         call = partial(
-            self.bank.create_account, account, initial_balance=balance, request_id=request_id, timeout_s=timeout_s
+            self.bank.create_account, account, initial_balance=balance, tx_id=request_id, timeout_s=timeout_s
         )
 
         async def ask():

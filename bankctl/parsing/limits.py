@@ -12,7 +12,8 @@ from typing import Final, NamedTuple
 
 from bankctl.parsing.values import check_balance
 from bankd.base.text.money_text import SHOWN_CHARS_MAX
-from bankd.core.velocity import DIRECTIONS, NO_LIMITS, PERIODS, UTC_OFFSETS_MINUTES, Limit
+from bankd.core.velocity import DIRECTIONS, NO_LIMITS, PERIODS, UTC_OFFSETS_MINUTES
+from bankd.values.velocity_limits import Limit
 
 # The pattern has one line for each part of a limit:
 # 1. the direction and the period, as in `out/day`;

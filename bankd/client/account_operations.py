@@ -13,25 +13,25 @@ import attrs
 
 from bankd.base.system.signal_errors import SuppressOwn
 from bankd.client import legs
+from bankd.client.account_results import Account, AccountsPage, Balance
 from bankd.client.core import calls
 from bankd.client.core.arguments import NEVER, Never, read_mode
 from bankd.client.core.openings import PACE, AccountRequest, openings
 from bankd.client.operations import Client, countdown, id_or_new, mode_of, run
 from bankd.client.result_parts import NO_FIELDS
-from bankd.client.results import Account, AccountsPage, Balance
 from bankd.client.rules.rows import RunningSums
 from bankd.client.sending.explanations import add_note
 from bankd.client.sending.writes import send_many, send_opening
 from bankd.client.toolkit.answers import NOT_SENT, initial_balance_not_allowed, warn_of_wildcard
 from bankd.client.toolkit.argument_types import IntLike, TextLike, TimeLike
-from bankd.client.toolkit.arguments import either, flag, moment, money, one_of, page_start, start_of_day, whole
+from bankd.client.toolkit.arguments import flag, moment, money, one_of, page_start, start_of_day, whole
 from bankd.client.toolkit.periods import time_zone
 from bankd.client.transaction_operations import TransactionOperations
 from bankd.client.transaction_results import Sums, Transaction, TrialBalance
 from bankd.client.turnover import Turnover, TurnoverOperations
 from bankd.core.ledger.commands import AccountCreated, Leg, has_ended
 from bankd.core.ledger.queries import LATE_OPENINGS_MAX, PAGE_RECORDS_MAX, Moment
-from bankd.core.velocity import Limit, LimitUse, period_end_ns
+from bankd.core.velocity import period_end_ns
 from bankd.errors import (
     AccountExists,
     AccountNotEmpty,
@@ -48,11 +48,11 @@ from bankd.types import (
     NO_END,
     AccountState,
     AtLeast,
-    Lease,
     Linearizable,
     LogIndex,
     ReadMode,
 )
+from bankd.values.velocity_limits import Limit, LimitUse
 
 
 class AccountOperations(Client, Protocol):
@@ -63,7 +63,7 @@ class AccountOperations(Client, Protocol):
         account: TextLike,
         *,
         initial_balance: IntLike = 0,
-        request_id: TextLike | None = None,
+        tx_id: TextLike | None = None,
         timeout_s: float | None = None,
         currency: str = "",
         floor: IntLike | None = None,
@@ -72,13 +72,12 @@ class AccountOperations(Client, Protocol):
         labels: Mapping[str, TextLike] | None = None,
         velocity: Iterable[Limit] | None = None,
         spend_until: TimeLike | Never | None = None,
-        tx_id: TextLike | None = None,
     ) -> Account:
         """Open an account with `initial_balance` minor units, and return it as it was opened.
 
         `tx_id` is the idempotency key: the same key always gets the same response, usually with `repeated` set from
         the second call on. `repeated` can be false after a lost answer, so it must not decide whether to ship an order
-        or grant a bonus. Without a `tx_id` the client makes one. `request_id` is an older name of `tx_id`.
+        or grant a bonus. Without a `tx_id` the client makes one.
 
         `currency`, `floor`, `ceiling`, `state`, `labels`, `velocity` and `spend_until` work as in `legs.open`. If you
         give any of them, the account begins with the balance 0. The call is then recorded as a transaction of one
@@ -92,7 +91,6 @@ class AccountOperations(Client, Protocol):
           IdConflict: the id was used with other arguments.
           OutcomeUnknown: no response came, and the account may be open. Call again with the same `tx_id`.
         """
-        tx_id = either("tx_id", tx_id, "request_id", request_id)
         leg = legs.open(
             account, currency=currency, floor=floor, ceiling=ceiling, state=state, labels=labels, velocity=velocity,
             spend_until=spend_until,
@@ -259,7 +257,7 @@ class AccountOperations(Client, Protocol):
     async def list_accounts(
         self: Client,
         *,
-        after: TextLike = "",
+        page_token: TextLike | None = "",
         limit: IntLike = 100,
         system: bool = False,
         read: ReadMode | None = None,
@@ -269,13 +267,12 @@ class AccountOperations(Client, Protocol):
         labels: Mapping[str, TextLike] | None = None,
         at: TimeLike | None = None,
         balances_only: bool = False,
-        page_token: str | None = "",
         expires_before: TimeLike | None = None,
     ) -> AccountsPage:
         """Return a page of at most `limit` accounts (1 to 1,000), in byte order of their ids.
 
         For the next page, pass this page's `next_page_token` as `page_token`, and `prefix` and all other conditions
-        again, because the token does not remember them. With `after`, the first page begins after that id.
+        again, because the token does not remember them. To begin after a certain account, pass its id as `page_token`.
 
         With `system`, the page includes the accounts whose ids begin with "@".
 
@@ -294,11 +291,10 @@ class AccountOperations(Client, Protocol):
         moment is used.
 
         Raises:
-          BankError: the log has not reached `at_index` (reason "NOT_APPLIED"), or the nodes are too old for
-            `expires_before` (reason "PROGRAM_TOO_OLD").
+          BankError: the log has not reached `at_index` (reason "NOT_APPLIED").
         """
         when, mode = _moment_of(self, at, at_index, read, at_least=None)
-        after = page_start(page_token) or after
+        after = page_start(page_token)
         call = calls.list_accounts(
             after, limit, system, mode, when, prefix, labels, balances_only=balances_only, expires_before=expires_before
         )
@@ -329,7 +325,7 @@ class AccountOperations(Client, Protocol):
         while True:
             page = await AccountOperations.list_accounts(
                 self,
-                after=after,
+                page_token=after,
                 limit=PAGE_RECORDS_MAX,
                 system=system,
                 read=read,
@@ -345,7 +341,7 @@ class AccountOperations(Client, Protocol):
                 yield account
             if not page.more:
                 return
-            after, index = page.next_after, page.index
+            after, index = page.next_page_token, page.index
 
     async def sum_balances(
         self,
@@ -511,7 +507,7 @@ def _moment_of(
     if not 0 < at_index < 2**64:
         raise ValueError(f"at_index must be a log index, which is 1 or more, not {at_index}")
     # A weaker read mode could reach a node that has not applied `at_index` yet, so `AtLeast` replaces it.
-    if not isinstance(mode, Linearizable | Lease):
+    if not isinstance(mode, Linearizable):
         mode = AtLeast(LogIndex(at_index))
     return Moment(at_index, at_ns), mode
 

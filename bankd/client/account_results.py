@@ -15,10 +15,10 @@ from bankd.client.pages import Page
 from bankd.client.result_parts import EXPONENT, NO_FIELDS, OrNone, currency_json, holds_json, setting_json, without_none
 from bankd.client.toolkit.answers import read_name, use_json
 from bankd.core.ledger.commands import shown_available
-from bankd.core.velocity import LimitUse
 from bankd.types import NO_CEILING, AccountState, Bounded, ReadMode, Stale
 from bankd.values.json_result import Json, fields_json, json_result
 from bankd.values.times import to_datetime
+from bankd.values.velocity_limits import LimitUse
 
 
 @json_result

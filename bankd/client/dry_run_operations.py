@@ -10,13 +10,13 @@ from typing import Any, Protocol
 
 import attrs
 
+from bankd.client.account_results import Account
 from bankd.client.core import calls, transactions
 from bankd.client.core.call_errors import with_row_number
-from bankd.client.core.openings import AccountRequest as AccountRequest  # stored pickles find it here
-from bankd.client.core.openings import openings
+from bankd.client.core.openings import AccountRequest, openings
 from bankd.client.core.pending import ClientCall
 from bankd.client.operations import Client, countdown, mode_of, run
-from bankd.client.results import Account, Transfer, TransferRequest
+from bankd.client.results import Transfer, TransferRequest
 from bankd.client.sending.explanations import explain
 from bankd.client.toolkit.argument_types import IntLike
 from bankd.client.toolkit.arguments import whole

@@ -11,16 +11,17 @@ from typing import Literal, Protocol, Unpack, cast
 
 import attrs
 
+from bankd.client.account_results import Balance
 from bankd.client.core import calls
 from bankd.client.core.arguments import packed_labels, read_mode, row_kinds
 from bankd.client.core.pending import ClientCall
 from bankd.client.drivers.base import Driver
 from bankd.client.drivers.watch import OnError, Watch
 from bankd.client.operations import Client, countdown, mode_of, run, wall_ns
-from bankd.client.results import Balance, Change, ChangesPage, Transfer, TransfersPage
+from bankd.client.results import Change, ChangesPage, Transfer, TransfersPage
 from bankd.client.toolkit.answers import warn_of_wildcard
 from bankd.client.toolkit.argument_types import Conditions, IntLike, TextLike, TimeLike
-from bankd.client.toolkit.arguments import day, either, moment, one_of, page_start, seconds, start_of_day, text, whole
+from bankd.client.toolkit.arguments import day, moment, one_of, page_start, seconds, start_of_day, text, whole
 from bankd.client.toolkit.periods import Period, time_zone
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX, ListTransfers
 from bankd.types import LINEARIZABLE, TIME_NS_MAX, AccountId, AtLeast, LegKind, LogIndex, ReadMode, TransferStatus
@@ -83,14 +84,12 @@ class HistoryOperations(Client, Protocol):
         self,
         account: TextLike,
         *,
-        time: TimeLike | None = None,
-        index: int | None = None,
+        at: TimeLike | None = None,
+        at_index: IntLike | None = None,
         read: ReadMode | None = None,
         timeout_s: float | None = None,
         by: Literal["time", "value-date"] = "time",
         timezone: tzinfo | str = UTC,
-        at: TimeLike | None = None,
-        at_index: IntLike | None = None,
     ) -> Balance:
         """Return the balance that an account had right before `at`, or right after the log index `at_index`.
 
@@ -102,15 +101,12 @@ class HistoryOperations(Client, Protocol):
         required, and must be the start of a day in `timezone`. A later transfer may be dated back. So to get the same
         balance again, pass the `index` of the result as `at_index`, together with `at`.
 
-        The read is linearizable unless `read` is given. It can take as long as `list_transfers`. `time` and `index`
-        are older names of `at` and `at_index`.
+        The read is linearizable unless `read` is given. It can take as long as `list_transfers`.
 
         Raises:
           AccountNotFound: the account did not exist then, and no payment counts before then.
           BankError: the log has not reached `at_index` (reason "NOT_APPLIED").
         """
-        at = either("at", at, "time", time)
-        at_index = either("at_index", at_index, "index", index)
         counted_by = one_of("by", by, ("time", "value-date"))
         by_value_date = counted_by == "value-date"
         if by_value_date and at is None:

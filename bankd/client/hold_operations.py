@@ -220,23 +220,22 @@ class HoldOperations(Client, Protocol):
         self,
         account: TextLike | None = None,
         *,
-        after: TextLike = "",
+        page_token: TextLike | None = "",
         limit: IntLike = 100,
         read: ReadMode | None = None,
         at_least: IntLike | None = None,
         timeout_s: float | None = None,
-        page_token: str | None = "",
     ) -> HoldsPage:
         """Return a page of at most `limit` holds (1 to 1,000) that have not ended.
 
         With `account`, the page has only holds from or to that account. They are in byte order of their ids. For the
-        next page, pass this page's `next_page_token` as `page_token`, as `iter_holds` does for you. With `after`, the
-        first page begins after that id. `read` and `at_least` work as in `get_balance`.
+        next page, pass this page's `next_page_token` as `page_token`, as `iter_holds` does for you. To begin after a
+        certain hold, pass its id as `page_token`. `read` and `at_least` work as in `get_balance`.
 
         Raises:
           AccountNotFound: the account does not exist.
         """
-        after = page_start(page_token) or after
+        after = page_start(page_token)
         return await run(self, calls.list_holds(account, after, limit, mode_of(self, read, at_least)), timeout_s)
 
     async def iter_holds(
@@ -248,15 +247,15 @@ class HoldOperations(Client, Protocol):
         `timeout_s` seconds. A hold that stays open the whole time is yielded exactly once. The errors are those of
         `list_holds`.
         """
-        after = ""
+        page_token = ""
         while True:
             page = await HoldOperations.list_holds(
-                self, account, after=after, limit=PAGE_RECORDS_MAX, read=read, timeout_s=timeout_s
+                self, account, page_token=page_token, limit=PAGE_RECORDS_MAX, read=read, timeout_s=timeout_s
             )
             for hold in page.holds:
                 yield hold
-            after = page.next_after
-            if not after:
+            page_token = page.next_page_token
+            if not page_token:
                 return
 
 

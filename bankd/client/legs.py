@@ -34,9 +34,10 @@ from bankd.client.toolkit.periods import last_day
 from bankd.core.columns import NO_VALUES, Values
 from bankd.core.ledger.commands import Leg
 from bankd.core.ledger.validation import refuse
-from bankd.core.velocity import NO_LIMITS, Limit
+from bankd.core.velocity import NO_LIMITS
 from bankd.errors import InvalidArgument
 from bankd.types import EXPIRES_IN_MS_DEFAULT, NO_END, AccountId, AccountState, LegKind
+from bankd.values.velocity_limits import Limit
 
 __all__ = [
     "NEVER",

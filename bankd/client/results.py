@@ -16,12 +16,11 @@ from typing import Any
 import attrs
 
 from bankd.base.text.times import rfc3339
-from bankd.client.account_results import Account, AccountsPage, Balance
+from bankd.client.account_results import Account
 from bankd.client.pages import Page
 from bankd.client.result_parts import (
     EXPONENT,
     NO_FIELDS,
-    Fields,
     currency_json,
     error_comparison_key,
     fast_constructor,
@@ -33,26 +32,11 @@ from bankd.client.result_parts import (
 from bankd.client.toolkit.answers import use_json
 from bankd.client.toolkit.argument_types import TextLike, takes_id, takes_int, takes_text
 from bankd.core.columns import values_of
-from bankd.core.velocity import LimitUse
 from bankd.errors import BankError
 from bankd.types import LegKind, Reason, TransferStatus
 from bankd.values.json_result import Json, fields_json, json_result
 from bankd.values.times import to_datetime
-
-# Programs and stored pickles find some names here that are defined elsewhere.
-__all__ = [
-    "Account",
-    "AccountsPage",
-    "Balance",
-    "Change",
-    "ChangesPage",
-    "Fields",
-    "Rollback",
-    "Transfer",
-    "TransferRequest",
-    "TransfersPage",
-    "new_transfer",
-]
+from bankd.values.velocity_limits import LimitUse
 
 
 @json_result

@@ -11,6 +11,7 @@ from datetime import date, datetime
 import attrs
 
 from bankd.base.text.times import rfc3339
+from bankd.client.account_results import Account
 from bankd.client.result_parts import (
     NO_FIELDS,
     OrNone,
@@ -21,14 +22,14 @@ from bankd.client.result_parts import (
     reason_of,
     without_none,
 )
-from bankd.client.results import Account, Transfer
+from bankd.client.results import Transfer
 from bankd.client.toolkit.argument_types import TextLike, takes_id, takes_text
 from bankd.core.ledger.commands import Leg
-from bankd.core.velocity import LimitUse
 from bankd.errors import BankError
 from bankd.types import Currency, Reason, TransferStatus
 from bankd.values.json_result import Json, json_result, short_repr
 from bankd.values.times import to_datetime
+from bankd.values.velocity_limits import LimitUse
 
 
 @attrs.frozen(repr=False)

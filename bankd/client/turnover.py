@@ -17,7 +17,7 @@ from bankd.client.operations import Client, run
 from bankd.client.result_parts import currency_json, fast_constructor, without_none
 from bankd.client.toolkit.answers import warn_of_wildcard
 from bankd.client.toolkit.argument_types import IntLike, TextLike, TimeLike
-from bankd.client.toolkit.arguments import moment, one_of, start_of_day, text, whole
+from bankd.client.toolkit.arguments import moment, one_of, page_start, start_of_day, text, whole
 from bankd.client.toolkit.periods import Period, period_of, time_zone
 from bankd.core.ledger import queries
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX, AccountGroup, Boundary, GetTurnover, TurnoverPage
@@ -95,7 +95,7 @@ class Turnover:
         listed.
       provisional: the period was not over by the node's clock, so more may follow.
       closed: the period is closed, so these figures never change.
-      next_after: pass this as `after` to list the accounts that `limit` cut off. It is empty if all were listed.
+      next_after: the id after which the accounts begin that `limit` cut off. It is empty if all were listed.
       late_openings: the first 10 accounts whose opening balances the figures lack, although they count a payment of
         the account. Such an account was opened after the period, and the payment was dated back.
     """
@@ -114,6 +114,16 @@ class Turnover:
     next_after: str = ""
     timezone: tzinfo = attrs.field(default=UTC, eq=False, repr=False)
     late_openings: tuple[str, ...] = attrs.field(default=(), eq=False)
+
+    @property
+    def more(self) -> bool:
+        """Whether `limit` has cut off accounts, so that another page follows."""
+        return bool(self.next_after)
+
+    @property
+    def next_page_token(self) -> str:
+        """The `page_token` of the next page, or "" if this page is the last."""
+        return f"{self.index}:{self.next_after}" if self.more else ""
 
     @property
     def since(self) -> datetime | None:
@@ -164,6 +174,7 @@ class TurnoverOperations(Client, Protocol):
         daily: bool = False,
         after: TextLike = "",
         limit: IntLike | None = None,
+        page_token: str | None = "",
         at_index: IntLike | None = None,
         read: ReadMode | None = None,
         timeout_s: float | None = None,
@@ -189,19 +200,22 @@ class TurnoverOperations(Client, Protocol):
           group: with `groups`, list the accounts of this group instead, or with "" those that match no pattern.
           daily: with `groups`, also return the change of each day. The period may have at most 366 days.
           after: list only the accounts whose ids follow this one.
-          limit: list at most this many accounts. To continue, pass the result's `next_after` as `after`, and its
-            `index` as `at_index`.
+          limit: list at most this many accounts.
+          page_token: the `next_page_token` of the previous page. Pass all other arguments again. The token takes the
+            place of `after` and `at_index`, so that all pages have the figures of one moment.
           at_index: leave out what was recorded after this log index. The default is the index of the period's closing,
             or else the latest one.
           read: by default the read is linearizable, whatever the client's read mode is.
           timeout_s: the time limit for each page of 1,000 lines. For the first page the node reads the whole period.
 
         Raises:
-          ValueError: the period is missing or invalid, or there is no such time zone.
+          ValueError: the period is missing or invalid, there is no such time zone, or `page_token` is invalid.
           InvalidArgument: the groups are invalid, or `group` is none of them.
           BankError: the log has not reached `at_index` (reason "NOT_APPLIED").
         """
         period = _period(month, since, until, timezone)
+        if token := page_start(page_token):
+            at_index, after = _position_of(token)
         has_beginning = month is not None or since is not None
         query = attrs.evolve(
             _query_of(period, by, has_beginning),
@@ -212,7 +226,7 @@ class TurnoverOperations(Client, Protocol):
             at_index=0 if at_index is None else _positive("at_index", at_index),
         )
         if query.lists_groups and (after or limit is not None):
-            raise ValueError("after and limit select accounts, so with groups they need a group")
+            raise ValueError("after, limit and page_token select accounts, so with groups they need a group")
         days = _days(period, query) if daily else []
         query = _with_daily_splits(query, period, days)
         lines_max = None if limit is None else _positive("limit", limit)
@@ -228,6 +242,14 @@ def _period(month: str | date | None, since: TimeLike | None, until: TimeLike | 
             raise ValueError('a turnover needs a period: a month such as "2026-11", or since or until')
         since = 0
     return period_of(month, since, until, time_zone(timezone), "a turnover")
+
+
+def _position_of(page_token: str) -> tuple[int, str]:
+    """Return the log index and the account id that a `next_page_token` has."""
+    index, _, after = page_token.partition(":")
+    if not (index.isdecimal() and after):
+        raise ValueError(f"page_token must be the next_page_token of a turnover, not {page_token!r:.80}")
+    return int(index), after
 
 
 def _query_of(period: Period, by: str, has_beginning: bool) -> GetTurnover:

@@ -20,8 +20,7 @@ from typing import Final
 
 from bankd.core.days import month_days
 from bankd.types import BALANCE_MAX, TIME_NS_MAX, VELOCITY_LIMITS_MAX
-from bankd.values.velocity_limits import Limit as Limit  # pickles of 0.2.0 look for these two here
-from bankd.values.velocity_limits import LimitUse as LimitUse
+from bankd.values.velocity_limits import Limit, LimitUse
 
 DIRECTIONS: Final = ("out", "in")
 PERIODS: Final = ("day", "week", "month")

@@ -106,7 +106,7 @@ def add_loads(table: Table, what: str, ours: Load, theirs: Load) -> None:
 def shared_bank(folder: Path) -> Iterator[Transfer]:
     with open_bank(folder, shared=True) as bank:
         for number in range(ACCOUNTS):
-            bank.create_account(account(number), initial_balance=OPENING, request_id=account(number))
+            bank.create_account(account(number), initial_balance=OPENING, tx_id=account(number))
         yield bank.transfer
 
 

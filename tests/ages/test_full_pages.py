@@ -120,5 +120,5 @@ def test_a_page_of_changes_goes_on_where_the_files_end(bank):
 def test_a_balance_by_value_date_reads_no_row_without_a_value_date(bank, monkeypatch):
     read = []
     monkeypatch.setattr(history_reads._SpilledPart, "_read_row", lambda part, row, balance: read.append(row))
-    assert bank.get_balance_at("fees", time=date(2200, 1, 1), by="value-date").balance == 105
+    assert bank.get_balance_at("fees", at=date(2200, 1, 1), by="value-date").balance == 105
     assert read == []

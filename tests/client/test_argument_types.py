@@ -22,7 +22,7 @@ from bankd.client import SyncBankClient
 def use(bank: SyncBankClient) -> None:
     ann, bob, order, amount, day = uuid4(), uuid4(), uuid4(), np.int64(5), date(2100, 1, 1)
     bank.create_accounts([AccountRequest(ann, amount * 100, uuid4())])
-    bank.create_account(bob, request_id=uuid4(), ceiling=amount * 100, labels={"owner": ann})
+    bank.create_account(bob, tx_id=uuid4(), ceiling=amount * 100, labels={"owner": ann})
     bank.transfer(ann, bob, amount, tx_id=order, reference=order)
     bank.reverse(order, amount, tx_id=uuid4())
     rows = [TransferRequest(ann, bob, amount, uuid4())]
@@ -32,7 +32,7 @@ def use(bank: SyncBankClient) -> None:
     assert [one.id for one in bank.iter_holds(ann)] == [str(hold)]
     bank.capture(hold, amount)
     assert len(list(bank.iter_transfers(ann, reference=order, until=day))) == 1
-    assert bank.get_balance_at(bob, time=day).account == str(bob)
+    assert bank.get_balance_at(bob, at=day).account == str(bob)
     assert bank.statement(bob, since=date(2000, 1, 1)).closing_balance == 10
 
 
@@ -73,7 +73,7 @@ def test_date_means_the_start_of_its_day_in_utc(bank):
     bank.transfer("ann", "bob", 2)
     assert [row.amount for row in bank.iter_transfers(until=day)] == [1]
     assert [row.amount for row in bank.iter_transfers(since=day)] == [2]
-    assert bank.get_balance_at("bob", time=day).balance == 1
+    assert bank.get_balance_at("bob", at=day).balance == 1
     assert [account.balance for account in bank.iter_accounts(at=day)] == [99, 1]
     assert bank.sum_balances(prefix="bob", at=day).sums[0].balance == 1
     assert bank.trial_balance(prefix="bob", at=day).sums[0].balance == 1

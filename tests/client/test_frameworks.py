@@ -33,7 +33,7 @@ from tests.project.compatibility.surface import MODULES, public_names
 pytestmark = pytest.mark.tools
 
 NO_RESULTS = {
-    "AccountRequest", "AtLeast", "AtMost", "Bounded", "Call", "Lease", "Leg", "Linearizable", "Prefix", "Process",
+    "AccountRequest", "AtLeast", "AtMost", "Bounded", "Call", "Leg", "Linearizable", "Prefix", "Process",
     "Refusal", "RetryPolicy", "Stale", "Start", "Starts", "TransactionRequest",
 }  # fmt: skip
 PLAIN_VALUES = {int: 7, float: 0.5, bool: True, str: "x", bytes: b"\xff", datetime: datetime(2026, 11, 1, tzinfo=UTC)}

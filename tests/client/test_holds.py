@@ -147,7 +147,7 @@ def test_both_clients_list_all_open_holds_over_several_pages(bank, server, monke
     monkeypatch.setattr("bankd.client.hold_operations.PAGE_RECORDS_MAX", 2)
     holds = [bank.hold("a", "fees", 1, tx_id=f"f{number}") for number in range(5)]
     assert list(bank.iter_holds("fees")) == anyio.run(listed) == holds
-    page = bank.list_holds(after="f3")
+    page = bank.list_holds(page_token="f3")
     assert ([hold.id for hold in page.holds], page.next_after, survives(page)) == (["f4", "h"], "", True)
 
 

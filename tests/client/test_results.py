@@ -19,7 +19,6 @@ from bankd.client import (
     Bounded,
     Change,
     ChangesPage,
-    Lease,
     Stale,
     Transfer,
     TransfersPage,
@@ -82,7 +81,6 @@ def test_refused_transfer_says_why():
     ("read", "told"),
     [
         (LINEARIZABLE, {"read": "linearizable"}),
-        (Lease(), {"read": "lease"}),
         (AtLeast(LogIndex(3)), {"read": "at-least"}),
         (Bounded(100), {"read": "bounded", "age_ms": "12"}),
         (Stale(), {"read": "stale", "age_ms": "12"}),
@@ -129,7 +127,7 @@ def test_result_gives_its_json_in_both_ways_in_which_fastapi_asks(result):
     assert schema["serialization"]["function"](result) == result.to_dict()
 
 
-@pytest.mark.parametrize("kind", [Account, DigestReport, Lease])
+@pytest.mark.parametrize("kind", [Account, DigestReport])
 def test_public_class_has_no_base_class_that_isinstance_or_match_would_notice(kind):
     assert kind.__bases__ == (object,)
 

@@ -1,5 +1,6 @@
-"""Each idea has one spelling that works everywhere. Older spellings work too, and any warning would fail a test."""
+"""Each idea has one spelling that works everywhere."""
 
+import pickle
 from datetime import UTC, date, datetime
 
 import attrs
@@ -46,33 +47,38 @@ def test_one_loop_reads_the_pages_of_every_list(bank, items):
     assert [item for page in pages for item in page] == list(getattr(read_page(), items))
 
 
-def test_page_token_continues_a_list_that_began_after_an_id(bank):
-    first = bank.list_accounts(after="ann", limit=1)
-    second = bank.list_accounts(after="ann", page_token=first.next_page_token)
-    assert [account.account for account in (*first, *second)] == ["bob", "eve"]
+def test_list_begins_after_the_id_that_is_its_page_token(bank):
+    assert [account.account for account in bank.list_accounts(page_token="ann")] == ["bob", "eve"]
+    assert [account.account for account in bank.iter_accounts(after="ann")] == ["bob", "eve"]
+    for tx_id in "abc":
+        bank.hold("ann", "bob", 1, tx_id=tx_id)
+    assert [hold.tx_id for hold in bank.list_holds(page_token="a")] == ["b", "c"]
 
 
 @pytest.mark.parametrize("settings", [{}, {"floor": -5}])
-def test_both_names_of_the_key_open_an_account_once(bank, settings):
-    assert not bank.create_account("new", tx_id="key", **settings).repeated
-    assert bank.create_account("new", request_id="key", **settings).repeated
-    with pytest.raises(TypeError, match="give only tx_id"):
-        bank.create_account("new", tx_id="key", request_id="other", **settings)
+def test_tx_id_opens_an_account_once(bank, settings):
+    assert [bank.create_account("new", tx_id="key", **settings).repeated for _ in range(2)] == [False, True]
 
 
 def test_holds_and_requests_have_a_tx_id(bank):
     assert bank.hold("ann", "bob", 1, tx_id="key").tx_id == "key"
     request = AccountRequest("new", tx_id="key")
-    assert request == AccountRequest("new", 0, "key") == AccountRequest("new", request_id="key")
+    assert request == AccountRequest("new", 0, "key") == pickle.loads(pickle.dumps(request))
     assert attrs.evolve(request, initial_balance=1).tx_id == "key"
+
+
+def test_request_that_0_12_0_has_pickled_keeps_its_key():
+    stored = (
+        b"cbankd.client.core.openings\nAccountRequest\n)\x81"
+        b"(dVaccount\nVnew\nsVinitial_balance\nI5\nsVrequest_id\nVkey\nsb."
+    )
+    assert pickle.loads(stored) == AccountRequest("new", 5, tx_id="key")
 
 
 def test_past_balance_takes_at_and_at_index_and_a_string_is_exact_to_the_nanosecond(bank):
     first, second = bank.transfer("ann", "bob", 1), bank.transfer("ann", "bob", 2)
-    for moment in ({"at_index": first.index}, {"index": first.index}, {"at": second["time"]}, {"time": second.time_ns}):
+    for moment in ({"at_index": first.index}, {"at": second["time"]}, {"at": second.time_ns}):
         assert bank.get_balance_at("bob", **moment).balance == 1
-    with pytest.raises(TypeError, match="give only at_index"):
-        bank.get_balance_at("bob", at_index=1, index=1)
 
 
 READS = {

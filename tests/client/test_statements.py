@@ -89,7 +89,7 @@ def test_months_and_days_begin_in_the_time_zone(bank):
 
 def test_a_period_is_provisional_until_it_is_over_by_the_clock_of_an_embedded_bank(bank):
     assert [bank.statement("ann", month).provisional for month in ("2036-11", "2036-12")] == [False, True]
-    assert not bank.get_balance_at("ann", time=at("2036-12-01")).provisional
+    assert not bank.get_balance_at("ann", at=at("2036-12-01")).provisional
 
 
 @pytest.mark.slow
@@ -112,7 +112,7 @@ def test_a_balance_by_value_date_agrees_with_the_trial_balance(monkeypatch, zone
         for day, index in product([*days[1:], date.max], [None, 40]):
             dated = {"by": "value-date", "timezone": zone}
             [expected] = bank.trial_balance(at=day, at_index=index, prefix="ann", **dated).accounts
-            found = bank.get_balance_at("ann", time=day, index=index, **dated)
+            found = bank.get_balance_at("ann", at=day, at_index=index, **dated)
             assert (found.balance, found.index) == (expected.balance, expected.index)
             assert found.provisional == expected.provisional
 
@@ -120,10 +120,10 @@ def test_a_balance_by_value_date_agrees_with_the_trial_balance(monkeypatch, zone
 @pytest.mark.parametrize(
     ("arguments", "error", "sentence"),
     [
-        ({"index": 5}, TypeError, "needs at"),
-        ({"time": at("2036-11-01T12:00")}, ValueError, "whole days"),
-        ({"time": date(2036, 11, 1), "index": 999}, BankError, "the log has reached"),
-        ({"time": date(2036, 9, 1)}, AccountNotFound, "did not exist then"),
+        ({"at_index": 5}, TypeError, "needs at"),
+        ({"at": at("2036-11-01T12:00")}, ValueError, "whole days"),
+        ({"at": date(2036, 11, 1), "at_index": 999}, BankError, "the log has reached"),
+        ({"at": date(2036, 9, 1)}, AccountNotFound, "did not exist then"),
     ],
 )
 def test_a_wrong_moment_for_a_balance_by_value_date_is_refused(bank, arguments, error, sentence):
@@ -188,6 +188,6 @@ def test_results_have_their_times_as_datetimes_which_the_arguments_take(bank):
     assert card.expires_at == card.rows[0].expires_at == then + timedelta(hours=1)
     assert bank.get_account("ann").created_at == bank.list_changes(after=0).changes[0].time == at("2036-10-05")
     assert next(bank.iter_transfers("ann", since=rent.time)).tx_id == "rent"
-    assert bank.get_balance_at("ann", time=rent.time).balance == 99
+    assert bank.get_balance_at("ann", at=rent.time).balance == 99
     assert rent.expires_at is bank.hold("bob", "ann", 1, expires_in=NEVER).expires_at is None
     assert bank.create_account("eve", velocity=[Limit("out", "day", 1)]).velocity[0].resets_at == at("2036-12-03")

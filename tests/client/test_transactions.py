@@ -344,9 +344,9 @@ def test_account_with_settings_is_opened_by_a_leg_and_others_as_before(bank, ser
     server.requests.clear()
     bank.create_account("plain", initial_balance=5, labels={})
     settings = {"currency": "JPY", "floor": -5, "ceiling": 9, "state": "no-debits", "labels": {"k": "v"}}
-    opened = bank.create_account("c", request_id="r", **settings)
+    opened = bank.create_account("c", tx_id="r", **settings)
     assert methods(server) == [Method.CREATE_ACCOUNT, Method.SUBMIT_TRANSACTIONS]
-    assert opened == bank.get_account("c") == bank.create_account("c", request_id="r", **settings)
+    assert opened == bank.get_account("c") == bank.create_account("c", tx_id="r", **settings)
     assert (opened.exponent, opened.available, opened.state) == (0, 5, AccountState.NO_DEBITS)
     with pytest.raises(errors.AccountExists) as raised:
         bank.create_account("c", floor=0)
@@ -382,7 +382,7 @@ def test_reads_tell_the_currency(bank):
     assert bank.list_currencies() == (Currency("", 2, is_default=True), JPY)
     assert dict(JPY) == {"code": "JPY", "exponent": 0, "is_default": False}
     bank.try_transfer("a", "ann:yen", 1)  # its newest row names another currency
-    found = [bank.get_balance("ann:yen"), bank.get_balance_at("ann:yen", time=datetime.now(UTC))]
+    found = [bank.get_balance("ann:yen"), bank.get_balance_at("ann:yen", at=datetime.now(UTC))]
     assert [(one.balance, one.currency, one.exponent) for one in found] == [(500, "JPY", 0)] * 2
 
 

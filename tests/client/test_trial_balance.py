@@ -70,7 +70,7 @@ def test_lists_sums_statements_and_single_balances_agree_with_it(bank):
         assert bank.sum_balances(system=True, **moment).sums == found.sums
     for account in found.accounts[1:]:
         november, december = [bank.statement(account.account, month) for month in ("2036-11", "2036-12")]
-        single = bank.get_balance_at(account.account, time=at("2036-12-01"))
+        single = bank.get_balance_at(account.account, at=at("2036-12-01"))
         assert account.balance == november.closing_balance == december.opening_balance == single.balance
 
 
@@ -78,7 +78,7 @@ def test_what_is_not_known_of_the_past_is_none(bank):
     found = bank.trial_balance(at=at("2036-12-01"))
     assert {getattr(one, name) for one in found.accounts for name in UNKNOWN} == {None}
     assert not {*UNKNOWN} & {key for one in json.loads(json.dumps(found.to_dict()))["accounts"] for key in one}
-    single = bank.get_balance_at("ann", time=at("2036-12-01"))
+    single = bank.get_balance_at("ann", at=at("2036-12-01"))
     assert {single.held, single.incoming, single.available, found.sums[0].held, found.sums[0].incoming} == {None}
     assert pickle.loads(pickle.dumps(found)) == found
 

@@ -65,6 +65,18 @@ def test_a_period_may_lack_one_end(bank):
     assert (figures(endless.totals), endless.provisional) == ({"": (90, 0, 70, 1, 160)}, True)
 
 
+def test_page_token_continues_with_the_figures_of_the_first_page(bank):
+    whole = bank.turnover("2036-11")
+    pages = [bank.turnover("2036-11", limit=2, page_token=None)]
+    bank.transfer("wallet:ann", "wallet:bob", 1, value_date="2036-11-15")
+    while pages[-1].more:
+        pages.append(bank.turnover("2036-11", limit=2, page_token=pages[-1].next_page_token))
+    assert tuple(line for page in pages for line in page.accounts) == whole.accounts
+    assert (len(pages), pages[-1].next_page_token) == (3, "")
+    with pytest.raises(ValueError, match="must be the next_page_token of a turnover"):
+        bank.turnover("2036-11", page_token="wallet:ann")
+
+
 def test_groups_are_added_up_and_lead_to_their_accounts(bank):
     found = bank.turnover("2036-11", groups=GROUPS, daily=True)
     assert [(one.name, one.accounts, one.days) for one in found.groups + found.unmatched] == [

@@ -15,7 +15,7 @@ from google.protobuf import json_format
 from google.rpc import error_details_pb2, status_pb2
 from grpc_status import rpc_status
 
-from bankd.client import AtLeast, Bounded, Lease, Linearizable, Stale, SyncBankClient, TransferRequest
+from bankd.client import AtLeast, Bounded, Linearizable, Stale, SyncBankClient, TransferRequest
 from bankd.errors import AccountExists, BankError, IdConflict, LimitExceeded, TransferRefused
 from bankd.pb import bank_pb2, bank_pb2_grpc, ledger_pb2, ledger_pb2_grpc
 from bankd.types import TransferStatus
@@ -159,7 +159,7 @@ class OwnProtocol:
         request_id = request.get("request_id", {}).get("id")
         try:
             opened = client.create_account(
-                request["account"]["id"], initial_balance=int(request["initial_balance"]), request_id=request_id
+                request["account"]["id"], initial_balance=int(request["initial_balance"]), tx_id=request_id
             )
         except (AccountExists, LimitExceeded) as error:
             is_repeated = "nothing moved now" in str(error)
@@ -174,7 +174,8 @@ class OwnProtocol:
         return {"account": client.get_account(request["account"]["id"]).to_dict()}
 
     def ListAccounts(self, client, request):
-        return client.list_accounts(**request).to_dict()
+        fields = dict(request)
+        return client.list_accounts(page_token=fields.pop("after", ""), **fields).to_dict()
 
     def Transfer(self, client, request):
         ids = [request[name]["id"] for name in ("from", "to", "client_tx_id")]
@@ -219,5 +220,5 @@ class OwnProtocol:
 
 
 def read_mode(mode="LINEARIZABLE", max_age_ms="0", index="0"):
-    modes = {"LINEARIZABLE": Linearizable(), "LEASE": Lease(), "STALE": Stale()}
+    modes = {"LINEARIZABLE": Linearizable(), "LEASE": Linearizable(), "STALE": Stale()}
     return modes.get(mode) or (Bounded(int(max_age_ms)) if mode == "BOUNDED" else AtLeast(int(index)))

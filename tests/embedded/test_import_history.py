@@ -48,7 +48,7 @@ def test_imported_bank_has_its_past_and_is_an_ordinary_folder(tmp_path):
     import_one_payment(tmp_path / "bank")
     assert main(["verify", str(tmp_path / "bank")]) == 0
     with open_bank(tmp_path / "bank", create=False, backup=tmp_path / "archive") as bank:
-        assert [bank.get_balance_at("ann", time=date(2023, month, 1)).balance for month in (3, 4)] == [0, 80]
+        assert [bank.get_balance_at("ann", at=date(2023, month, 1)).balance for month in (3, 4)] == [0, 80]
         again = bank.transfer("cards", "ann", 80, tx_id="old", force=True)
         assert (again.repeated, again.time) == (True, datetime(2023, 3, 5, tzinfo=UTC))
         [end] = bank.iter_transfers(labels={"import": "end"}, kinds=[LegKind.CHECK])
@@ -119,7 +119,7 @@ def test_hold_must_name_its_expiry_which_may_be_the_usual_one(importing):
         lambda **more: importing.reserve(["ann", "cards"], "shop", 5, **more),
         lambda **more: importing.submit_many(iter([TransactionRequest([legs.hold("cards", "ann", 5, **more)])])),
     ):
-        importing.create_account("shop", request_id="shop")
+        importing.create_account("shop", tx_id="shop")
         with pytest.raises(ValueError, match="needs expires_in"):
             place()
         place(expires_in=7 * DAY)

@@ -347,7 +347,7 @@ def test_balances_and_transfers_of_threads_are_linearizable(bank, monkeypatch, f
                 record(caller, read, ask, lambda answer: records.BalanceFound(answer.balance))
 
     for account in accounts:
-        ask = partial(bank.create_account, account, initial_balance=10**6, request_id=account)
+        ask = partial(bank.create_account, account, initial_balance=10**6, tx_id=account)
         record(0, records.Open(account, 10**6, account), ask, lambda opened: records.Opened(True, opened.index))
     with ThreadPoolExecutor(callers) as threads:
         list(threads.map(run, range(callers)))

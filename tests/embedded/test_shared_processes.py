@@ -119,7 +119,7 @@ from bankd.embedded import open_bank
 def work(number):
     barrier.wait()
     with open_bank(sys.argv[1], shared=True, timeout_s=60) as bank:
-        bank.create_account("shop", request_id="shop")
+        bank.create_account("shop", tx_id="shop")
         bank.create_account(f"payer-{number}", initial_balance=1)
         bank.submit([legs.transfer(f"payer-{number}", "shop", 1)])
 

@@ -1,7 +1,8 @@
 """Transactions with every field."""
 
-from bankd.core.velocity import Limit, pack_limits
+from bankd.core.velocity import pack_limits
 from bankd.types import EXPIRES_IN_MS_MAX, NO_FLOOR
+from bankd.values.velocity_limits import Limit
 from tests.core.ledger.legs import capture, check, currency, hold, open_, pay, release, transaction, update
 
 EVERY_FIELD = transaction(

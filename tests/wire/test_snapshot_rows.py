@@ -26,10 +26,10 @@ from bankd.core.ledger.state.blocks import (
     TransferRows,
     Usage,
 )
-from bankd.core.velocity import Limit
 from bankd.pb import snapshot_pb2 as pb
 from bankd.storage.snapshots.format import CHUNK_BYTES_MAX
 from bankd.types import BALANCE_MAX, BALANCE_MIN, DEFAULT_CURRENCY, NO_END, AccountState, Currency
+from bankd.values.velocity_limits import Limit
 from bankd.wire.snapshots.rows import BLOCK_BYTES_MAX, decode_blocks, encode_block
 from tests.core.ledger.bank import eventful_bank
 from tests.storage.rows import largest_rows

@@ -8,7 +8,7 @@ import pytest
 from bankd.core.ledger.commands import Leg, SubmitTransactions, TransactionDone, TransactionsDone
 from bankd.core.ledger.leg_validation import validate_transactions
 from bankd.core.ledger.queries import GetTransfer
-from bankd.core.velocity import DIRECTIONS, PERIODS, Limit, LimitUse, pack_limits, unpack_limits
+from bankd.core.velocity import DIRECTIONS, PERIODS, pack_limits, unpack_limits
 from bankd.core.versions import HOLDS_SINCE, TRANSACTIONS_SINCE, Versions
 from bankd.errors import Code
 from bankd.pb import entry_pb2, ledger_pb2
@@ -24,6 +24,7 @@ from bankd.types import (
     LegKind,
     Reason,
 )
+from bankd.values.velocity_limits import Limit, LimitUse
 from bankd.wire.commands import submit_transfers_request
 from bankd.wire.entries import decode_batch, encode_batch_head
 from bankd.wire.methods import Method

@@ -32,7 +32,7 @@ class ExpectedBalances:
         """Open the sample accounts where they do not exist, and begin with the balances that all accounts have."""
         for account, balance in SAMPLE_ACCOUNTS.items():
             with suppress(AccountExists):  # The demo's marketplace data may already have an account of this name.
-                client.create_account(account, initial_balance=balance, request_id=f"demo-{account}")
+                client.create_account(account, initial_balance=balance, tx_id=f"demo-{account}")
         return cls({account.account: account.balance for account in client.iter_accounts(system=True)})
 
     def record(self, *rows: Transfer) -> None:

@@ -11,11 +11,12 @@ from typing import Any, Final
 import attrs
 
 from bankd.base.text.refusal_text import text_of
+from bankd.client.account_results import Account
 from bankd.client.core.arguments import NEVER
 from bankd.client.core.refusals import recorded_error, reworded
 from bankd.client.hold_results import Hold, new_hold
 from bankd.client.result_parts import NO_FIELDS, REFUSED_WRITE_MARKER, Fields, fast_constructor, unfrozen_subclass
-from bankd.client.results import Account, Transfer
+from bankd.client.results import Transfer
 from bankd.client.transaction_results import Transaction, new_transaction
 from bankd.core.columns import Values
 from bankd.core.labels import unpack_labels

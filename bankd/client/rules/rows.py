@@ -10,8 +10,9 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Final
 
+from bankd.client.account_results import Account
 from bankd.client.hold_results import Hold
-from bankd.client.results import Account, Transfer, new_transfer
+from bankd.client.results import Transfer, new_transfer
 from bankd.client.transaction_results import BalanceSum, Transaction
 from bankd.types import PAYMENT_KINDS, Currency, HoldState, LegKind
 

@@ -16,6 +16,7 @@ import attrs
 
 from bankd.base.system.signal_errors import SuppressOwn
 from bankd.base.text.refusal_text import text_of
+from bankd.client.account_results import Account
 from bankd.client.core.records import replace_error, restate
 from bankd.client.core.refusals import (
     as_plain_payment,
@@ -28,7 +29,7 @@ from bankd.client.core.refusals import (
     refusal_cause,
 )
 from bankd.client.operations import Client, countdown
-from bankd.client.results import Account, Transfer
+from bankd.client.results import Transfer
 from bankd.client.sending.past_accounts import ACCOUNTS_READ_MAX, PastAccounts
 from bankd.client.transaction_results import Transaction
 from bankd.core.velocity import period_end_ns

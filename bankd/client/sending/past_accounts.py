@@ -13,9 +13,10 @@ from typing import Final
 
 import attrs
 
+from bankd.client.account_results import Account
 from bankd.client.core import calls
 from bankd.client.operations import Client, run
-from bankd.client.results import Account, Transfer
+from bankd.client.results import Transfer
 from bankd.client.rules.rows import transaction_id
 from bankd.core.ledger.queries import ListTransfers
 from bankd.errors import NotAllowed

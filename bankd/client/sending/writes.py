@@ -12,12 +12,13 @@ from collections.abc import Container, Iterable, Iterator, Sequence
 from itertools import chain
 from typing import Any, TypeVar, cast
 
+from bankd.client.account_results import Account
 from bankd.client.core import calls
 from bankd.client.core.batches import USUAL_PACE, BatchRow, Pace
 from bankd.client.core.openings import AccountRequest, openings
 from bankd.client.drivers.clocks import real_monotonic
 from bankd.client.operations import Client, countdown, run
-from bankd.client.results import Account, Transfer
+from bankd.client.results import Transfer
 from bankd.client.sending.explanations import explain
 from bankd.client.sending.own_token import Writes, has_token, refuse_new_writes, row_count
 from bankd.client.transaction_results import Transaction
@@ -57,9 +58,9 @@ async def _send_if_recorded(client: Client, row: BatchRow[T], limit_s: float) ->
 
 
 async def send_opening(client: Client, request: AccountRequest, timeout_s: float | None) -> Account:
-    """Open an account without settings. `request.request_id` must be set."""
-    assert request.request_id is not None, "an opening without an id cannot be sent again"
-    call = calls.create_account(request.account, request.initial_balance, request.request_id)
+    """Open an account without settings. `request.tx_id` must be set."""
+    assert request.tx_id is not None, "an opening without an id cannot be sent again"
+    call = calls.create_account(request.account, request.initial_balance, request.tx_id)
     if (token := client._options.token).is_secret() and token.text.encode() in call.body:
         left_s = countdown(client, timeout_s)
         [opening] = openings([request], client._driver.make_id)

@@ -10,13 +10,11 @@ from collections.abc import Sequence
 from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from math import isnan
 from operator import index
-from typing import Final, TypeVar
+from typing import Final
 
 from bankd.base.text.moments import Moment, parse_day_or_moment
 from bankd.core.ledger.validation import ids_well_formed, validate_time
 from bankd.types import ID_PREFIX_BYTES_MAX
-
-T = TypeVar("T")
 
 _BOOLS: Final = ("bool", "bool_")  # numpy has its own bool, which older versions accept as an integer
 _NS_MAX: Final = 2**64 - 1
@@ -137,13 +135,6 @@ def moment(name: str, value: object) -> int:
 def page_start(page_token: object) -> str:
     """Return a page token as a plain str. None and "" both mean the first page. Raises TypeError."""
     return "" if page_token is None else text("page_token", page_token)
-
-
-def either(name: str, value: T | None, older_name: str, older_value: T | None) -> T | None:
-    """Return the value of an argument that has two names. Raises TypeError if both are given."""
-    if value is not None and older_value is not None:
-        raise TypeError(f"{older_name} is an older name of {name} (give only {name})")
-    return older_value if value is None else value
 
 
 def check_id_prefix(id_prefix: str) -> str:

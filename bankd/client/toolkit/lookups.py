@@ -9,10 +9,10 @@ from typing import Final, Protocol
 
 import attrs
 
+from bankd.client.account_results import Account
 from bankd.client.core import calls
 from bankd.client.hold_results import Hold
 from bankd.client.operations import Client, run
-from bankd.client.results import Account
 from bankd.client.transaction_results import Transaction
 from bankd.core.ledger.commands import AccountRecord
 from bankd.errors import Code, InvalidArgument, Refusal

@@ -41,7 +41,7 @@ from bankd.core.ledger.state.blocks import (
 )
 from bankd.core.ledger.state.transfers import NO_ACCOUNT, WITH_AVAILABLE, named_rows, places
 from bankd.core.ledger.validation import SYSTEM_PREFIX, ids_well_formed, many_labels_well_formed, values_well_formed
-from bankd.core.velocity import Limit, are_limits, pack_limits, unpack_limits
+from bankd.core.velocity import are_limits, pack_limits, unpack_limits
 from bankd.types import (
     BALANCE_MAX,
     BALANCE_MIN,
@@ -58,6 +58,7 @@ from bankd.types import (
     LegKind,
     Reason,
 )
+from bankd.values.velocity_limits import Limit
 
 Moment = tuple[int, int]  # log index and timestamp
 NO_MOMENT: Final = (0, 0)  # before the first entry

@@ -17,7 +17,7 @@ from typing import Any, Final, overload
 import attrs
 
 from bankd.core.columns import NO_VALUES, STORED, ValueColumns, Values
-from bankd.core.velocity import LimitUse, unpack_use
+from bankd.core.velocity import unpack_use
 from bankd.types import (
     BALANCE_MAX,
     DEFAULT_CURRENCY,
@@ -39,6 +39,7 @@ from bankd.types import (
     TxId,
 )
 from bankd.values.classes import value_class
+from bankd.values.velocity_limits import LimitUse
 
 
 @attrs.frozen

@@ -44,7 +44,7 @@ from bankd.core.ledger.state.currencies import DEFAULT_NUMBER, currency_of_leg
 from bankd.core.ledger.state.settings import ALLOW_CREDITS, ALLOW_DEBITS, DEFAULT_BOUNDS, Bounds, make_bounds
 from bankd.core.ledger.state.transfers import NO_ACCOUNT
 from bankd.core.ledger.state.usages import Usages, allowance, counted, counted_by_force, given_back, with_limits
-from bankd.core.velocity import LimitUse, pack_use, unpack_limits
+from bankd.core.velocity import pack_use, unpack_limits
 from bankd.types import (
     BALANCE_MAX,
     CURRENCIES_MAX,
@@ -59,6 +59,7 @@ from bankd.types import (
     Reason,
     TxId,
 )
+from bankd.values.velocity_limits import LimitUse
 
 # The decision about a leg, as (reason, figure, decided):
 # - If the reason is OK, `figure` is the amount that moved. After a refusal it is the amount that was available, such as

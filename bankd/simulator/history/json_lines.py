@@ -30,7 +30,6 @@ from typing import Any, BinaryIO, ClassVar, Final, get_args, get_origin
 
 import attrs
 
-from bankd.core.velocity import Limit
 from bankd.errors import Exit, NodeError
 from bankd.simulator.history.records import (
     Balance,
@@ -66,6 +65,7 @@ from bankd.types import (
     Stale,
     TransferStatus,
 )
+from bankd.values.velocity_limits import Limit
 
 OPERATIONS: Final[Mapping[str, type[Operation]]] = {
     "open": Open,

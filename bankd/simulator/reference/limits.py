@@ -11,8 +11,8 @@ from collections.abc import Iterable
 from datetime import date, timedelta
 from typing import Final, NamedTuple
 
-from bankd.core.velocity import Limit, LimitUse
 from bankd.types import BALANCE_MAX, TIME_NS_MAX
+from bankd.values.velocity_limits import Limit, LimitUse
 
 MINUTE_NS: Final = 60 * 10**9
 DAY_NS: Final = 24 * 60 * MINUTE_NS

@@ -14,11 +14,12 @@ from typing import Any, Final
 
 from bankd.core.labels import unpack_labels
 from bankd.core.ledger.commands import Leg, Transaction
-from bankd.core.velocity import Limit, unpack_limits
+from bankd.core.velocity import unpack_limits
 from bankd.simulator.reference.limits import DAY_NS
 from bankd.simulator.reference.rules import labels_fit
 from bankd.simulator.reference.values import INT64_MAX, INT64_MIN
 from bankd.types import LegKind
+from bankd.values.velocity_limits import Limit
 
 Tests = Iterator[tuple[str, object]]  # the id of a rule, and something that is true if the rule is kept
 

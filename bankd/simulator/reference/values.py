@@ -10,9 +10,9 @@ from typing import Any, Final, NamedTuple
 
 import attrs
 
-from bankd.core.velocity import Limit, LimitUse
 from bankd.simulator.reference.limits import Counter, Tally
 from bankd.types import AccountId, AccountState, Currency, LegKind, LogIndex, Reason
+from bankd.values.velocity_limits import Limit, LimitUse
 
 # Every figure fits into 64 bits (K9). The two ends of that range also mean "no floor", and "no ceiling" or "never".
 INT64_MIN: Final = -(2**63)

@@ -37,10 +37,10 @@ class Bank:
         return found.opening_balance, [(line.transfer.tx_id, line.balance) for line in found.lines]
 
     def balance_at(self, account: str, at: int) -> int:
-        return self._client.get_balance_at(account, time=at).balance
+        return self._client.get_balance_at(account, at=at).balance
 
     def by_value_date(self, account: str, at: int) -> int:
-        return self._client.get_balance_at(account, time=at, by="value-date").balance
+        return self._client.get_balance_at(account, at=at, by="value-date").balance
 
     def transfer(self, id_: str) -> list[str]:
         return [self._client.get_transfer_status(id_).tx_id]

@@ -12,7 +12,7 @@ from tests.client.fake_server import DropAfter, Refuse
 
 @every_client
 async def test_each_row_gets_what_a_single_call_would(client, server):
-    before = await client.create_account("old", initial_balance=3, request_id="r-old")
+    before = await client.create_account("old", initial_balance=3, tx_id="r-old")
     requests = [AccountRequest("new", 7), AccountRequest("a"), AccountRequest("old", 3, "r-old")]
     new, taken, old = await client.create_accounts(requests)
     assert (new.account, new.repeated, (await client.get_balance("new")).balance) == ("new", False, 7)

@@ -41,26 +41,26 @@ from tests.client.fake_server import (
 
 @every_client
 async def test_account_is_opened_once(client, server):
-    account = await client.create_account("c", initial_balance=7, request_id="r1")
+    account = await client.create_account("c", initial_balance=7, tx_id="r1")
     assert (account.balance, account.index) == (7, 3)
-    assert await client.create_account("c", initial_balance=7, request_id="r1") == account
+    assert await client.create_account("c", initial_balance=7, tx_id="r1") == account
     with pytest.raises(AccountExists, match="'c' was opened before"):
         await client.create_account("c", initial_balance=7)
     with pytest.raises(IdConflict) as conflict:
-        await client.create_account("c", initial_balance=8, request_id="r1")
+        await client.create_account("c", initial_balance=8, tx_id="r1")
     assert conflict.value.differs == ("initial_balance",)
 
 
 @every_client
 async def test_opening_that_was_sent_before_says_so(client, server):  # K8
-    first, again = [await client.create_account("c", request_id="r1") for _ in range(2)]
+    first, again = [await client.create_account("c", tx_id="r1") for _ in range(2)]
     assert (first.repeated, again.repeated) == (False, True)
     assert (again, hash(again), again.to_dict()) == (first, hash(first), {**first.to_dict(), "repeated": True})
     for ending in ("by another request$", r"\(recorded at index 5, nothing moved now\)$"):
         with pytest.raises(AccountExists, match=ending):
-            await client.create_account("c", request_id="r2")
+            await client.create_account("c", tx_id="r2")
     server.script(DropAfter())
-    assert not (await client.create_account("d", request_id="r3")).repeated
+    assert not (await client.create_account("d", tx_id="r3")).repeated
 
 
 @every_client
@@ -79,7 +79,7 @@ async def test_reads_return_what_the_ledger_holds(client, server):
     assert (account.initial_balance, account.created_index) == (1000, 1)
     page = await client.list_accounts(limit=1)
     assert ([account.account for account in page.accounts], page.more) == (["a"], True)
-    page = await client.list_accounts(after="a", system=True)
+    page = await client.list_accounts(page_token="a", system=True)
     assert [account.account for account in page.accounts] == ["b"]
     with pytest.raises(AccountNotFound, match="'z'"):
         await client.get_balance("z")
@@ -100,9 +100,9 @@ async def test_history_is_linearizable_unless_the_call_says_otherwise(connect, s
     """A follower applies small entries late, so a history from its state could miss the last transfers, or all."""
     async with connect(server.address, read=Stale()) as client:
         await client.list_transfers()
-        await client.get_balance_at("a", index=1)
+        await client.get_balance_at("a", at_index=1)
         await client.list_transfers(read=Stale())
-        await client.get_balance_at("a", index=1, read=Stale())
+        await client.get_balance_at("a", at_index=1, read=Stale())
     reads = [decode_request(method, body) for method, body in server.requests]
     modes = [read.mode for read in reads if isinstance(read, Read) and isinstance(read.query, ListTransfers)]
     assert modes == [LINEARIZABLE, LINEARIZABLE, Stale(), Stale()]
@@ -168,19 +168,19 @@ async def test_history_of_an_account_goes_on_where_a_page_ended(client, server):
 @every_client
 async def test_balance_is_known_at_every_time_and_log_index(client, server):
     first, second = [await client.transfer("a", "b", amount) for amount in (10, 20)]
-    assert (await client.get_balance_at("a", time=second.time_ns)).balance == 990
-    assert (await client.get_balance_at("a", index=second.index)).balance == 970
-    assert (await client.get_balance_at("a", index=first.index - 1)).balance == 1000
+    assert (await client.get_balance_at("a", at=second.time_ns)).balance == 990
+    assert (await client.get_balance_at("a", at_index=second.index)).balance == 970
+    assert (await client.get_balance_at("a", at_index=first.index - 1)).balance == 1000
     with pytest.raises(AccountNotFound, match="'b' did not exist then"):
-        await client.get_balance_at("b", index=1)
+        await client.get_balance_at("b", at_index=1)
     with pytest.raises(BankError, match="the log has reached index 4, and the balance after index 9 was asked for"):
-        await client.get_balance_at("a", index=9)
+        await client.get_balance_at("a", at_index=9)
 
 
 @every_client
 async def test_balance_in_the_future_is_provisional(client, server):
     paid = await client.transfer("a", "b", 10)
-    past, future = [await client.get_balance_at("a", time=time_ns) for time_ns in (paid.time_ns + 1, 2**63)]
+    past, future = [await client.get_balance_at("a", at=time_ns) for time_ns in (paid.time_ns + 1, 2**63)]
     assert (past.balance, past.provisional, "provisional" in past.to_dict()) == (990, False, False)
     assert (future.balance, future.provisional, future.to_dict()["provisional"]) == (990, True, True)
 
@@ -362,7 +362,7 @@ async def test_accounts_as_of_an_index_are_not_changed_by_what_follows(client, s
     await client.transfer("a", "b", 7)
     await client.create_account("c")
     for read in (LINEARIZABLE, Stale()):
-        rest = await client.list_accounts(after=first.next_after, at_index=first.index, read=read)
+        rest = await client.list_accounts(page_token=first.next_after, at_index=first.index, read=read)
         assert [(one.account, one.balance, one.index) for one in rest.accounts] == [("b", 0, first.index)]
         assert (rest.more, rest.next_after) == (False, "")
     with pytest.raises(BankError, match="the log has reached index 4"):

@@ -51,7 +51,7 @@ CALLS = {
     "balance": lambda client: client.get_balance("a"),
     "balance of no account": lambda client: client.get_balance("nobody"),
     "status": lambda client: client.get_transfer_status("t"),
-    "new account": lambda client: client.create_account("c", request_id="r"),
+    "new account": lambda client: client.create_account("c", tx_id="r"),
 }
 STEPS = [Answer(), Refuse(), Refuse(BUSY), Refuse(BROKEN), DropBefore(), DropAfter(), Garbage()]
 

@@ -12,7 +12,7 @@ import attrs
 
 from bankd.core.labels import pack_labels
 from bankd.core.ledger.commands import CreateAccount, Leg, SubmitTransactions, SubmitTransfers, Transaction
-from bankd.core.velocity import DIRECTIONS, PERIODS, Limit, pack_limits
+from bankd.core.velocity import DIRECTIONS, PERIODS, pack_limits
 from bankd.simulator.history.records import Open
 from bankd.simulator.reference.limits import DAY_NS, day_over_ns, period_end_ns
 from bankd.simulator.reference.validity import broken_rule
@@ -27,6 +27,7 @@ from bankd.simulator.world.draw.waterfalls import LoanTeller
 from bankd.simulator.world.plans.plan import Move, Submit
 from bankd.simulator.world.random import PPM, Stream
 from bankd.types import LegKind, Reason
+from bankd.values.velocity_limits import Limit
 
 START_NS = int(datetime(2027, 12, 27, tzinfo=UTC).timestamp()) * 10**9  # before the end of a year, and a leap day
 DAY_MS = 86_400_000

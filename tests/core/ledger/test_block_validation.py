@@ -11,7 +11,7 @@ import pytest
 
 from bankd.core.ledger.commands import Closing
 from bankd.core.ledger.state.blocks import StateInvalid
-from bankd.core.velocity import Limit, pack_limits
+from bankd.core.velocity import pack_limits
 from bankd.types import (
     BALANCE_MAX,
     DEFAULT_CURRENCY,
@@ -21,6 +21,7 @@ from bankd.types import (
     Currency,
     Reason,
 )
+from bankd.values.velocity_limits import Limit
 from tests.core.ledger.bank import Bank, batch, create, restored
 from tests.core.ledger.legs import (
     capture,

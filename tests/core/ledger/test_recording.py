@@ -3,7 +3,8 @@
 import attrs
 import pytest
 
-from bankd.core.velocity import Limit, pack_limits
+from bankd.core.velocity import pack_limits
+from bankd.values.velocity_limits import Limit
 from tests.core.ledger.bank import batch
 from tests.core.ledger.legs import (
     capture,

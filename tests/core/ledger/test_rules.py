@@ -7,9 +7,10 @@ from random import Random
 
 import pytest
 
-from bankd.core.velocity import Limit, pack_limits
+from bankd.core.velocity import pack_limits
 from bankd.simulator.reference.bank import ReferenceBank
 from bankd.types import BALANCE_MAX, Reason
+from bankd.values.velocity_limits import Limit
 from tests.core.ledger.aimed_calls import AimedWithCards, AimedWithPeriods, AimedWithSpending, AimedWithWaterfalls
 from tests.core.ledger.both_banks import Pair, make_small
 from tests.core.ledger.history_files import SpilledLedger

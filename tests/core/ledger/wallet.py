@@ -1,7 +1,8 @@
 """A customer with several accounts to spend from."""
 
-from bankd.core.velocity import Limit, pack_limits
+from bankd.core.velocity import pack_limits
 from bankd.types import SPEND_UNTIL_MIN
+from bankd.values.velocity_limits import Limit
 from tests.core.ledger.bank import create
 from tests.core.ledger.legs import currency, open_, update
 from tests.core.ledger.timed_bank import TimedBank, moment

@@ -84,9 +84,9 @@ async def test_requests_to_open_an_account_leave_the_memory_and_keep_their_answe
     await faults.kill(*cluster.node_ids)
     await cluster.start()
     assert [node.replica.ledger.freeze().first_request for node in cluster.running()] == [3, 3, 3]
-    assert (await bank.create_account("c", initial_balance=5, request_id=request_id)).index == opened_at
+    assert (await bank.create_account("c", initial_balance=5, tx_id=request_id)).index == opened_at
     with pytest.raises(IdConflict):
-        await bank.create_account("c", initial_balance=6, request_id=request_id)
+        await bank.create_account("c", initial_balance=6, tx_id=request_id)
 
 
 @pytest.mark.faults

@@ -101,7 +101,7 @@ async def has_everything(bank, stored):
     assert list(map(shown, await bank.transfer_many(again))) == list(expected["transfers"].values())
     for request_id, (account, balance, opened) in expected["openings"].items():
         try:
-            await bank.create_account(account, initial_balance=balance, request_id=request_id)
+            await bank.create_account(account, initial_balance=balance, tx_id=request_id)
             assert opened, f"{request_id} was refused"
         except (AccountExists, LimitExceeded):
             assert not opened, f"{request_id} was successful"

@@ -179,7 +179,7 @@ def open_accounts(bank):
     for account, balance in OPENED.items():
         for request_id, asked in ((f"open {account}"[:128], balance), (f"again {account}"[:128], balance // 2)):
             try:
-                bank.create_account(account, initial_balance=asked, request_id=request_id)
+                bank.create_account(account, initial_balance=asked, tx_id=request_id)
                 openings[request_id] = [account, asked, True]
             except (AccountExists, LimitExceeded):
                 openings[request_id] = [account, asked, False]

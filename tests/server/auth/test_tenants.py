@@ -13,10 +13,11 @@ from bankd.core.ledger import queries
 from bankd.core.ledger.commands import SubmitTransactions, SubmitTransfers
 from bankd.core.ledger.queries import selected_prefixes
 from bankd.core.ledger.reads import history
-from bankd.core.velocity import Limit, pack_limits
+from bankd.core.velocity import pack_limits
 from bankd.server.auth import tenants
 from bankd.server.auth.tenants import WHOLE_BANK_DENIED, answer_as_seen, narrow, outcome_as_seen
 from bankd.types import NO_END, SPEND_UNTIL_MIN, LegKind, Reason
+from bankd.values.velocity_limits import Limit
 from tests.core.ledger.bank import Bank
 from tests.core.ledger.legs import chain, check, hold, open_, pay, release, submit, transaction, update
 

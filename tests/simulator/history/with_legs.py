@@ -7,7 +7,7 @@ import attrs
 
 from bankd.core.labels import pack_labels
 from bankd.core.ledger import commands
-from bankd.core.velocity import Limit, pack_limits
+from bankd.core.velocity import pack_limits
 from bankd.simulator.history.records import (
     Balance,
     BalanceFound,
@@ -30,6 +30,7 @@ from bankd.simulator.reference.validity import broken_rule
 from bankd.simulator.reference.values import Leg
 from bankd.simulator.world.draw.transactions import make_leg
 from bankd.types import LINEARIZABLE, ROW_ID_CONFLICT, AccountState, LegKind
+from bankd.values.velocity_limits import Limit
 from tests.core.ledger.aimed_calls import Aimed, AimedWithPeriods
 
 

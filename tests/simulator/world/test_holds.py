@@ -8,7 +8,6 @@ import pytest
 from bankd.core.ledger.commands import AccountRecord
 from bankd.core.ledger.core import Ledger
 from bankd.core.replica import clocks
-from bankd.core.velocity import Limit
 from bankd.simulator.reference.limits import period_end_ns
 from bankd.simulator.world.checkers import Violation
 from bankd.simulator.world.checkers.records import ClusterRecord
@@ -20,6 +19,7 @@ from bankd.simulator.world.plans.plan import NodeTraits, Submit
 from bankd.simulator.world.plans.shrink import Shrinking
 from bankd.simulator.world.plans.text import dumps, loads
 from bankd.types import LegKind, Reason
+from bankd.values.velocity_limits import Limit
 from tests.simulator.world.clusters import MS, N1, S
 from tests.simulator.world.helpers import THREE, alone, history_of, row, violation_in
 

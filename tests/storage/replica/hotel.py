@@ -2,8 +2,9 @@
 
 from bankd.core.ledger.commands import Leg, Transaction
 from bankd.core.ledger.core import Ledger
-from bankd.core.velocity import Limit, pack_limits
+from bankd.core.velocity import pack_limits
 from bankd.types import NO_FLOOR, LegKind
+from bankd.values.velocity_limits import Limit
 from tests.core.ledger.bank import batch, create
 from tests.storage.replica.shop import leg, pay, submit
 

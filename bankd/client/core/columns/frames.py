@@ -9,7 +9,8 @@ from collections.abc import Callable, Iterable, Mapping
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final, Literal
 
-from bankd.client.results import Account, Transfer
+from bankd.client.account_results import Account
+from bankd.client.results import Transfer
 from bankd.types import NO_CEILING, NO_FLOOR
 
 if TYPE_CHECKING:

@@ -32,7 +32,6 @@ from bankd.core.ledger.commands import (
 from bankd.core.ledger.excerpt import Excerpt, RecordedRow, Write
 from bankd.core.ledger.state.blocks import RequestAnswer
 from bankd.core.ledger.state.settings import ALLOW_CREDITS, make_bounds
-from bankd.core.velocity import LimitUse
 from bankd.types import (
     BALANCE_MAX,
     NO_CEILING,
@@ -46,6 +45,7 @@ from bankd.types import (
     TimeNs,
     TxId,
 )
+from bankd.values.velocity_limits import LimitUse
 
 Within = tuple[str, ...]  # a tenant's prefixes, none of which is empty or begins with "@"
 

@@ -31,8 +31,8 @@ import attrs
 
 from bankd.core.columns import NO_VALUES
 from bankd.core.ledger.commands import Closing
-from bankd.core.velocity import Limit
 from bankd.types import DEFAULT_CURRENCY, NO_CEILING, NO_END, AccountId, AccountState, Currency, LogIndex, TimeNs, TxId
+from bankd.values.velocity_limits import Limit
 
 # A block of this many rows has less than 1 MiB even with the longest ids and texts, and usually 25 KB. Making and
 # encoding one takes 0.2 ms, which hardly delays a commit.

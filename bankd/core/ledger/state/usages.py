@@ -18,8 +18,9 @@ See docs/reference/rules.md for K43 and K44.
 from collections.abc import Iterable
 
 from bankd.core.ledger.state.blocks import Usage
-from bankd.core.velocity import Limit, LimitUse, period_end_ns
+from bankd.core.velocity import period_end_ns
 from bankd.types import BALANCE_MAX
+from bankd.values.velocity_limits import Limit, LimitUse
 
 Usages = tuple[Usage, ...]
 

@@ -21,7 +21,6 @@ from typing import NamedTuple
 
 import attrs
 
-from bankd.core.velocity import Limit
 from bankd.simulator.history.decisions import Finding
 from bankd.simulator.history.legs.times import Times, expiry
 from bankd.simulator.history.real_time import NEVER
@@ -29,6 +28,7 @@ from bankd.simulator.history.records import BalanceFound
 from bankd.simulator.reference.limits import period_end_ns
 from bankd.simulator.reference.values import Leg
 from bankd.types import AccountId, LegKind
+from bankd.values.velocity_limits import Limit
 
 Side = tuple[AccountId, str]  # an account, and "held" or "incoming"
 

@@ -21,7 +21,7 @@ from typing import Any, Final
 import attrs
 
 from bankd.core.ledger.commands import Leg, Transaction
-from bankd.core.velocity import DIRECTIONS, PERIODS, Limit, pack_limits
+from bankd.core.velocity import DIRECTIONS, PERIODS, pack_limits
 from bankd.simulator.world.clocks import DAY_NS, EPOCH_NS, MS, S
 from bankd.simulator.world.draw.transactions import AMOUNTS, CLIENTS, Teller, draw_moments, given, make_leg
 from bankd.simulator.world.plans.plan import (
@@ -38,6 +38,7 @@ from bankd.simulator.world.plans.plan import (
 )
 from bankd.simulator.world.random import Stream
 from bankd.types import BALANCE_MAX, BATCH_LEGS_MAX, EXPIRIES_MAX, NO_CEILING, NO_FLOOR, LegKind, TxId
+from bankd.values.velocity_limits import Limit
 
 FIRST_SEED: Final = 30_000
 HOLDS_PPM: Final = 400_000  # This share of the runs from FIRST_SEED on draws holds.

@@ -15,10 +15,11 @@ from bankd.core.ledger.queries import (
 )
 from bankd.core.ledger.reads import dry_runs
 from bankd.core.ledger.state import holds
-from bankd.core.velocity import DIRECTIONS, Limit, pack_limits
+from bankd.core.velocity import DIRECTIONS, pack_limits
 from bankd.errors import Refusal
 from bankd.pb import dry_run_pb2, ledger_pb2
 from bankd.types import BALANCE_MAX, LINEARIZABLE
+from bankd.values.velocity_limits import Limit
 from bankd.wire.methods import Method
 from bankd.wire.requests import decode_request
 from tests.core.ledger.bank import Bank, batch, create, said

@@ -15,8 +15,9 @@ from bankd.core.ledger.queries import (
 )
 from bankd.core.ledger.reads import rows as row_reads
 from bankd.core.ledger.reads.within import rows_as_seen
-from bankd.core.velocity import Limit, pack_limits
+from bankd.core.velocity import pack_limits
 from bankd.types import LegKind
+from bankd.values.velocity_limits import Limit
 from tests.core.ledger.bank import batch, create, said
 from tests.core.ledger.legs import (
     capture,

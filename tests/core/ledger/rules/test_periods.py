@@ -10,8 +10,9 @@ from bankd.core.ledger.commands import Closing, Leg, SubmitTransactions
 from bankd.core.ledger.leg_validation import validate_transaction
 from bankd.core.ledger.queries import GetAccount, ListClosedPeriods, NotFound
 from bankd.core.ledger.state.blocks import StateInvalid
-from bankd.core.velocity import Limit, pack_limits
+from bankd.core.velocity import pack_limits
 from bankd.types import LegKind, Reason
+from bankd.values.velocity_limits import Limit
 from bankd.wire.transactions import decode_transactions_done
 from tests.core.ledger.bank import restored
 from tests.core.ledger.dry_runs import dry_run

@@ -5,8 +5,9 @@ from datetime import UTC, datetime, timedelta, timezone
 import attrs
 import pytest
 
-from bankd.core.velocity import Limit, LimitUse, are_limits, pack_limits, period_end_ns, unpack_limits
+from bankd.core.velocity import are_limits, pack_limits, period_end_ns, unpack_limits
 from bankd.types import BALANCE_MAX
+from bankd.values.velocity_limits import Limit, LimitUse
 from tests.core.ledger.bank import restored
 from tests.core.ledger.legs import capture, check, hold, open_, pay, release, submit, update
 from tests.core.ledger.timed_bank import DAY, MS, TimedBank, moment, town

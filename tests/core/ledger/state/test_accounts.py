@@ -6,8 +6,9 @@ from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.queries import (
     ListAccounts,
 )
-from bankd.core.velocity import Limit, pack_limits
+from bankd.core.velocity import pack_limits
 from bankd.types import BALANCE_MAX, BALANCE_MIN, NO_FLOOR, Reason
+from bankd.values.velocity_limits import Limit
 from tests.core.ledger.bank import Bank, restored
 from tests.core.ledger.legs import (
     currency,

@@ -16,10 +16,10 @@ from contextlib import contextmanager
 import trio
 
 from bankd.client import BankClient
-from bankd.core.velocity import Limit
 from bankd.simulator.history.records import BalanceFound, Moved, Opened, Transact, Transacted
 from bankd.simulator.reference.values import Leg
 from bankd.types import AccountState, LegKind
+from bankd.values.velocity_limits import Limit
 from tests.recorded_client import History, RecordedClient
 from tests.waiting import GIVE_UP_S, wait_until
 

@@ -28,11 +28,12 @@ from typing import Any, Final
 import attrs
 
 from bankd.core.ledger.commands import AccountRecord, TransferRecord
-from bankd.core.velocity import Limit, unpack_limits
+from bankd.core.velocity import unpack_limits
 from bankd.simulator.reference.limits import key_of, period_end_ns
 from bankd.simulator.reference.values import Leg
 from bankd.simulator.world.checkers.records import NodeRecord
 from bankd.types import NO_CEILING, NO_END, LegKind, Reason
+from bankd.values.velocity_limits import Limit
 
 LIFETIME_FIELDS: Final = {"expires_in_ms", "never_expires"}
 SETTINGS: Final = ("floor", "ceiling", "state", "spend_until")
