@@ -45,7 +45,6 @@ const refunds: Sample<Parameters<BankClient['planRefund']>>[] = [
 ];
 const reservedRow = { kind: 'hold', txId: 'held', from: 'ann', to: 'shop', currency: 'EUR', held: 50n, atMost: 150n, reference: 'order 7' };
 const reservation = { txId: 'held', ok: true, memo: 'stay', reference: '', labels: { room: '4' }, legs: [reservedRow] } as unknown as Transaction;
-const extensionsUnknown = [undefined, { refuse: 'INVALID_ARGUMENT', reason: 'KIND_UNKNOWN' }] as const; // The first request is the probe.
 const tooMany = Array.from({ length: 1001 }, (_, row) => ({ from: 'ann', to: 'shop', amount: 1n, txId: `row-${row}` }));
 
 /** Give a new method a sample with all its fields, and one for each path on which it makes several requests. */
@@ -66,9 +65,9 @@ export const SAMPLES: { readonly [Name in Method]: readonly Sample<Parameters<Ba
   listAccounts: [{ args: [{ ...accounts, system: true, after: 'b' }] }],
   getAccountsPage: [{ args: [{ ...accounts, system: true, after: 'b', limit: 5, atIndex: 7n }] }],
   listTransfers: [{ args: [history] }],
-  getTransfersPage: [{ args: [{ ...history, limit: 5, pageToken: 'last' }], script: extensionsUnknown }],
+  getTransfersPage: [{ args: [{ ...history, limit: 5, pageToken: 'last' }] }],
   watch: [{ args: [changes] }],
-  getChangesPage: [{ args: [{ ...changes, limit: 5, waitMs: 9 }], script: extensionsUnknown }],
+  getChangesPage: [{ args: [{ ...changes, limit: 5, waitMs: 9 }] }],
   transfer: [
     { args: [{ ...money, ...texts, reverses: 'order', upTo: true, toCeiling: true, sweep: true, force: true }, limits] },
     { args: [{ from: 'ann', to: 'shop', amount: 60n, txId: 'poor' }, limits], refusal: 'INSUFFICIENT_FUNDS' },
