@@ -157,6 +157,7 @@ function detailsOf({ refuse, reason = refuse, retryAfterS, metadata: ids = {} }:
     details.push(anyPack(RetryInfoSchema, create(RetryInfoSchema, { retryDelay })));
   }
   const metadata = new Metadata();
+  metadata.set('date', 'Thu, 01 Jan 2026 00:00:00 GMT'); // HTTP/2 would add the present second, and tests compare the causes of errors.
   metadata.set('grpc-status-details-bin', Buffer.from(toBinary(StatusSchema, create(StatusSchema, { code: status[refuse], details }))));
   return metadata;
 }
