@@ -15,7 +15,39 @@ from typing import Any, Final
 
 import attrs
 
-from bankd.node_errors import *  # noqa: F403 - this module re-exports all errors
+from bankd.node_errors import (
+    AddressUnusable,
+    ArchiveDamaged,
+    ArchiveForeign,
+    ArchiveForked,
+    ArchiveUnreachable,
+    ArchiveUnusable,
+    BackupBehind,
+    BankReplaced,
+    CannotEmbed,
+    CertificateUnusable,
+    ConfigInvalid,
+    DataDirForeign,
+    DataDirLocked,
+    DataDirUnusable,
+    DiskFailed,
+    DiskFull,
+    Error,
+    Exit,
+    FileUnusable,
+    JoinRefused,
+    LogDamaged,
+    MomentNotFound,
+    NoBackup,
+    NodeCopied,
+    NodeError,
+    NodeRemoved,
+    OutOfMemory,
+    UnknownEntryVersion,
+)
+from bankd.node_errors import MustJoin as MustJoin
+from bankd.node_errors import MustRefill as MustRefill
+from bankd.node_errors import MustRestart as MustRestart
 from bankd.values.json_result import Json, json_result
 from bankd.values.velocity_limits import Limit, LimitUse
 
@@ -25,14 +57,13 @@ __all__ = [
     "ArchiveUnreachable", "ArchiveUnusable", "BackupBehind", "BankError", "BankReplaced", "CannotEmbed",
     "CeilingExceeded", "CertificateUnusable", "CheckFailed", "Code", "ConfigInvalid", "CurrencyExists",
     "CurrencyMismatch", "DataDirForeign", "DataDirLocked", "DataDirUnusable", "DeadlineExceeded", "DiskFailed",
-    "DiskFull", "Error", "Exit", "FileUnusable", "HandshakeRefused", "HoldExceeded", "HoldNotFound", "HoldNotOpen",
-    "IdConflict", "InsufficientFunds", "InvalidAccount", "InvalidArgument", "InvalidReversal", "JoinRefused", "Json",
-    "Limit", "LimitExceeded", "LimitUse", "LogDamaged", "MomentNotFound", "MustJoin", "MustRefill", "MustRestart",
-    "NoBackup", "NoSources", "NodeCopied", "NodeError", "NodeRemoved", "NotATransfer", "NotAllowed", "NotFound",
-    "OtherLegRefused", "OutOfMemory", "OutcomeUnknown", "Overloaded", "PeriodClosed", "PeriodNotOver", "ProtocolError",
-    "Refusal", "SnapshotNotFound", "SourcesClosed", "TlsFailed", "TooManyCurrencies", "TooManyHoldExtensions",
-    "TooManyHoldParts", "TooManyHolds", "TooManyLabels", "TransferNotFound", "TransferRefused", "Unavailable",
-    "UnknownCurrency", "UnknownEntryVersion", "VelocityExceeded", "json_result", "without_tokens",
+    "DiskFull", "Error", "Exit", "FileUnusable", "HoldExceeded", "HoldNotFound", "HoldNotOpen", "IdConflict",
+    "InsufficientFunds", "InvalidAccount", "InvalidArgument", "InvalidReversal", "JoinRefused", "Limit",
+    "LimitExceeded", "LimitUse", "LogDamaged", "MomentNotFound", "NoBackup", "NoSources", "NodeCopied", "NodeError",
+    "NodeRemoved", "NotATransfer", "NotAllowed", "NotFound", "OtherLegRefused", "OutOfMemory", "OutcomeUnknown",
+    "Overloaded", "PeriodClosed", "PeriodNotOver", "Refusal", "SnapshotNotFound", "SourcesClosed", "TooManyCurrencies",
+    "TooManyHoldExtensions", "TooManyHoldParts", "TooManyHolds", "TooManyLabels", "TransferNotFound", "TransferRefused",
+    "Unavailable", "UnknownCurrency", "UnknownEntryVersion", "VelocityExceeded",
 ]  # fmt: skip
 
 _IDS_OF_WRITES: Final = ("client_tx_id", "request_id")  # keys of metadata

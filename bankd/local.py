@@ -34,17 +34,7 @@ from bankd.errors import BankError
 from bankd.status import NodeStatus
 from bankd.types import NodeId
 
-__all__ = [
-    "POLL_S",
-    "START_S_MAX",
-    "STATUS_S_MAX",
-    "STOP_S_MAX",
-    "ClusterFailed",
-    "LocalCluster",
-    "Process",
-    "answers",
-    "free_ports",
-]
+__all__ = ["POLL_S", "START_S_MAX", "STOP_S_MAX", "ClusterFailed", "LocalCluster", "Process", "free_ports"]
 
 POLL_S: Final = 0.02
 START_S_MAX: Final = 60.0  # a busy machine has taken more than 20

@@ -14,8 +14,7 @@ from bankd.values.json_result import json_result
 __all__ = [
     "AuthMode", "ClockStatus", "ClockVerdict", "ClusterId", "ClusterVersion", "CurrencySum", "DigestReport",
     "HoldsStatus", "Incarnation", "LeadershipMoved", "LogIndex", "MemberStatus", "MembershipReport", "MeshMember",
-    "MeshStatus", "Newcomer", "NodeId", "NodeStatus", "SecurityStatus", "Shortage", "SnapshotPart", "SnapshotTaken",
-    "Term", "json_result",
+    "MeshStatus", "NodeId", "NodeStatus", "SecurityStatus", "Shortage", "SnapshotTaken", "Term",
 ]  # fmt: skip
 
 
@@ -74,7 +73,6 @@ class AuthMode(StrEnum):
 
     OFF = "off"  # everything: auth.tokens is not set
     OPTIONAL = "optional"  # everything: auth.required is false
-    WAITING = "waiting"  # everything, until the cluster version is finalized, and then nothing
     REQUIRED = "required"  # nothing
 
 

@@ -6,31 +6,23 @@ This module imports no higher layer. Codes such as K5 name rules in docs/referen
 
 from collections.abc import Callable
 from enum import IntEnum, StrEnum, unique
-from typing import TYPE_CHECKING, Final, NewType
+from typing import Final, NewType
 
 import attrs
 
-from bankd.values.classes import value_class as frozen  # Applications may import it by this name.
 from bankd.values.json_result import Json, json_result
 
-# Most of these names are listed only because existing applications may import them. Add no new internal name.
+# Only these names are public. The others are for bankd and bankctl.
 __all__ = [
-    "AGE_UNKNOWN_MS", "BALANCE_MAX", "BALANCE_MIN", "BATCH_LEGS_MAX", "BATCH_TRANSFERS_MAX", "CALLER_HOLDS_FEW",
-    "CURRENCIES_MAX", "CURRENCY_BYTES_MAX", "DEFAULT_CURRENCY", "DRY_RUNS_MAX", "DRY_RUN_CALLS_MAX", "DRY_RUN_KEYS_MAX",
-    "EXPIRES_IN_MS_DEFAULT", "EXPIRES_IN_MS_MAX", "EXPIRIES_MAX", "EXPONENT_MAX", "HOLDS_MAX", "HOLDS_RESERVED",
-    "HOLD_EXTENSIONS_MAX", "HOLD_PARTS_MAX", "ID_BYTES_MAX", "ID_PREFIX_BYTES_MAX", "INDEX_STEP", "LABELS_BYTES_MAX",
-    "LABELS_MAX", "LEGS_MAX", "LINEARIZABLE", "MEMO_BYTES_MAX", "NO_CEILING", "NO_END", "NO_FLOOR", "NO_STARTS",
-    "OPENING_ACCOUNT", "PAYMENT_KINDS", "REFERENCE_BYTES_MAX", "REVERSALS_MAX", "ROW_ID_CONFLICT", "ROW_MALFORMED",
-    "SPEND_UNTIL_MIN", "TIME_NS_MAX", "TYPE_CHECKING", "VELOCITY_LIMITS_MAX", "AccountId", "AccountState", "AtLeast",
-    "Bounded", "ClusterId", "Currency", "DirectoryId", "HoldState", "Incarnation", "Json", "LegKind",
-    "Linearizable", "LogIndex", "NodeId", "ReadMode", "Reason", "Report", "Stale", "Start", "Starts", "Term", "TimeNs",
-    "TransferStatus", "TxId", "frozen", "json_result", "no_report",
+    "BALANCE_MAX", "BALANCE_MIN", "LINEARIZABLE", "NO_CEILING", "NO_FLOOR", "OPENING_ACCOUNT", "AccountState",
+    "AtLeast", "Bounded", "ClusterId", "Currency", "HoldState", "Incarnation", "LegKind", "Linearizable", "LogIndex",
+    "NodeId", "ReadMode", "Reason", "Stale", "Term", "TransferStatus",
 ]  # fmt: skip
 
 NodeId = NewType("NodeId", str)  # unique in a cluster, stable for the life of a data directory
 ClusterId = NewType("ClusterId", int)  # u64, the same on every node of a cluster
-Incarnation = NewType("Incarnation", int)  # the former name of `DirectoryId`; applications may import it
-DirectoryId = Incarnation  # u64, drawn when a data directory is made; 0: not known
+DirectoryId = NewType("DirectoryId", int)  # u64, drawn when a data directory is made; 0: not known
+Incarnation = DirectoryId  # its name in the status of a cluster
 Term = NewType("Term", int)
 LogIndex = NewType("LogIndex", int)  # the first entry has index 1; 0 is "before the log"
 AccountId = NewType("AccountId", str)
@@ -232,21 +224,16 @@ ROW_MALFORMED: Final = 254  # K14: a row that no node lets into the log; every n
 class Start:
     """One start of a node, as it reports it to its peers.
 
-    `incarnation` identifies the data directory. `boots` counts its starts including this one, or is 0 if the node does
-    not report it. `nonce` is a random number for this start.
+    `directory_id` identifies the data directory. `boots` counts its starts including this one, or is 0 if that is not
+    known. `nonce` is a random number for this start.
 
     Two starts of one directory differ in both `boots` and `nonce`. A directory and an older copy of it may have the
     same `boots`.
     """
 
-    incarnation: DirectoryId  # programs may read it by this name; ours say `directory_id`
+    directory_id: DirectoryId
     boots: int = 0
     nonce: int = 0
-
-    @property
-    def directory_id(self) -> DirectoryId:
-        """Which data directory was started."""
-        return self.incarnation
 
 
 @attrs.frozen

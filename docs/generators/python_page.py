@@ -6,7 +6,7 @@ members. The member `__init__` is the signature of a class.
 
 A line with a module, such as `::: bankd.status`, stands for the functions and classes in its `__all__` that no other
 line has. So a new public name enters the reference by itself. Constants are described in the outline. With
-`__doc__` behind it, the module's docstring comes first.
+`__doc__` behind it, the module's docstring comes first. import_paths.py decides which names are public.
 
 Signatures come from the text of the sources, which has the names of aliases and constants, and the comments of fields.
 """
@@ -25,6 +25,7 @@ from types import FunctionType, MethodType
 
 from bankd import errors
 from docs.generators import DOCS
+from docs.generators.import_paths import import_table
 
 FOLDER = DOCS / "reference"
 OUTLINE = Path(__file__).with_suffix(".txt")
@@ -35,19 +36,6 @@ SECTION = re.compile(r"^(Args|Attributes|Raises|Returns|Yields):\n((?: .*\n?)+)"
 TYPES_LINE = re.compile(r"^TYPES (.*)\n\n", re.MULTILINE)
 ENTRY_LINE = re.compile(r"^::: (.*)\n+", re.MULTILINE)
 NOTICE = "\n\n<!-- Made by `make docs` from the docstrings and docs/generators/python_page.txt; do not edit. -->\n\n"
-# These are in an `__all__` only because released programs may import them. A new internal name stays out of `__all__`.
-INTERNAL = {
-    "AGE_UNKNOWN_MS", "BATCH_LEGS_MAX", "BATCH_TRANSFERS_MAX", "CALLER_HOLDS_FEW", "CURRENCIES_MAX",
-    "CURRENCY_BYTES_MAX", "DEFAULT_CURRENCY", "DRY_RUNS_MAX", "DRY_RUN_CALLS_MAX", "DRY_RUN_KEYS_MAX",
-    "EXPIRES_IN_MS_DEFAULT", "EXPIRES_IN_MS_MAX", "EXPIRIES_MAX", "EXPONENT_MAX", "HOLDS_MAX", "HOLDS_RESERVED",
-    "HOLD_EXTENSIONS_MAX", "HOLD_PARTS_MAX", "ID_BYTES_MAX", "ID_PREFIX_BYTES_MAX", "INDEX_STEP", "LABELS_BYTES_MAX",
-    "LABELS_MAX", "LEGS_MAX", "MEMO_BYTES_MAX", "NO_END", "NO_STARTS", "PAYMENT_KINDS", "POLL_S", "REFERENCE_BYTES_MAX",
-    "REVERSALS_MAX", "ROW_ID_CONFLICT", "ROW_MALFORMED", "SPEND_UNTIL_MIN", "START_S_MAX", "STATUS_S_MAX", "STOP_S_MAX",
-    "TIME_NS_MAX", "TYPE_CHECKING", "VELOCITY_LIMITS_MAX", "AccountId", "DirectoryId", "Exit", "HandshakeRefused",
-    "Json", "MustJoin", "MustRefill", "MustRestart", "Newcomer", "ProtocolError", "Report", "SnapshotPart", "Start",
-    "Starts", "TimeNs", "TlsFailed", "TxId", "answers", "free_ports", "frozen", "json_result", "no_report",
-    "without_tokens",
-}  # fmt: skip
 
 
 @cache
@@ -196,7 +184,7 @@ def has_entry(thing):
 
 def public_members(module):
     """Return the public functions and classes of a module, in the order of their sources."""
-    members = [getattr(module, name) for name in module.__all__ if name not in INTERNAL]
+    members = [getattr(module, name) for name in module.__all__]
     return sorted(filter(has_entry, members), key=lambda member: (member.__module__, definition_of(member).lineno))
 
 
@@ -253,6 +241,7 @@ def with_links(name, pages):
 def python_pages():
     """Return the text of each page by its path."""
     text = with_entries(OUTLINE.read_text())
+    text = text.replace("IMPORT_TABLE", import_table())
     text = text.replace("ERROR_TREE", "\n".join(error_tree(list(filter(inspect.isclass, public_members(errors))))))
     text = text.replace("| OrNone", "| None")  # Only a type checker tells the two apart.
     text = re.sub(r" \(K\d+\)", "", text)  # The numbers of rules are for the developers of the bank.

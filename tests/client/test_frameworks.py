@@ -28,20 +28,20 @@ from bankd.client import Payment, TransferResults
 from bankd.errors import InsufficientFunds
 from bankd.testing import open_memory_bank
 from bankd.types import TransferStatus
-from tests.project.compatibility.surface import MODULES, public_names
+from docs.generators.import_paths import MODULES
 
 pytestmark = pytest.mark.tools
 
 NO_RESULTS = {
     "AccountRequest", "AtLeast", "AtMost", "Bounded", "Call", "Leg", "Linearizable", "Prefix", "Process",
-    "Refusal", "RetryPolicy", "Stale", "Start", "Starts", "TransactionRequest",
+    "Refusal", "RetryPolicy", "Stale", "TransactionRequest",
 }  # fmt: skip
 PLAIN_VALUES = {int: 7, float: 0.5, bool: True, str: "x", bytes: b"\xff", datetime: datetime(2026, 11, 1, tzinfo=UTC)}
 
 
 def result_classes():
     modules = map(importlib.import_module, MODULES)
-    public = [getattr(module, name) for module in modules for name in public_names(module) if name not in NO_RESULTS]
+    public = [getattr(module, name) for module in modules for name in module.__all__ if name not in NO_RESULTS]
     values = [cls for cls in public if isinstance(cls, type) and attrs.has(cls)]
     return list(dict.fromkeys([*values, TransferResults, InsufficientFunds]))
 

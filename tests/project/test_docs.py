@@ -4,6 +4,7 @@ are cited.
 
 import importlib
 import re
+from collections import Counter
 from functools import cache
 from pathlib import Path
 
@@ -12,9 +13,9 @@ import pytest
 from bankd.errors import Exit
 from docs.generators.bankctl_page import bankctl_page
 from docs.generators.bankd_page import bankd_page
-from docs.generators.python_page import FOLDER, INTERNAL, has_entry, python_pages, title_of
+from docs.generators.import_paths import MODULES, import_table
+from docs.generators.python_page import FOLDER, has_entry, python_pages, title_of
 from tests import ROOT
-from tests.project.compatibility.surface import ALSO_OFFERS, MODULES
 from tests.project.pages import shell_lines, understand
 
 pytestmark = pytest.mark.slow
@@ -90,20 +91,43 @@ def test_reference_of_python_is_what_the_docstrings_say():
 
 
 @pytest.mark.parametrize("module_name", MODULES)
-def test_reference_of_python_has_every_public_name(module_name):
+def test_reference_of_python_describes_every_public_name(module_name):
     module = importlib.import_module(module_name)
-    reference = "".join(page.read_text() for page in FOLDER.glob("python-*.md"))
-    public = {name: getattr(module, name) for name in module.__all__ if name not in INTERNAL}
+    reference = "".join(page.read_text() for page in FOLDER.glob("python-*.md")).replace(import_table(), "")
+    public = {name: getattr(module, name) for name in module.__all__}
     expected = [f"### `{title_of(thing)}`" if has_entry(thing) else f"`{name}`" for name, thing in public.items()]
     assert [text for text in expected if text not in reference] == [], "see docs/generators/python_page.txt"
 
 
-@pytest.mark.parametrize("module_name", ["bankd.errors", "bankd.node_errors", "bankd.status"])
-def test_no_error_or_status_is_missing_from_all(module_name):
-    module = importlib.import_module(module_name)
-    homes = (module_name, ALSO_OFFERS.get(module_name))
-    classes = {name for name, thing in vars(module).items() if isinstance(thing, type) and thing.__module__ in homes}
-    assert classes - set(module.__all__) == set()
+def test_reference_of_python_gives_each_public_name_exactly_one_module():
+    rows = re.findall(r"^\| `(bankd[\w.]*)` \| (.*) \|$", (FOLDER / "python-api.md").read_text(), re.MULTILINE)
+    listed = [(module, name) for module, names in rows for name in re.findall(r"\w+", names)]
+    counts = Counter(identity(module, name) for module, name in listed)
+    assert [name for (name, _), count in counts.items() if count > 1] == []
+    exported = {identity(module, name) for module in MODULES for name in importlib.import_module(module).__all__}
+    assert exported <= counts.keys()
+
+
+def identity(module_name, name):
+    """Tell a thing that has two import paths from two things that have the same name."""
+    return name, id(getattr(importlib.import_module(module_name), name))
+
+
+@pytest.mark.parametrize(
+    ("module_name", "homes", "internal"),
+    [
+        (
+            "bankd.errors",
+            "errors node_errors",
+            "HandshakeRefused MustJoin MustRefill MustRestart ProtocolError TlsFailed",
+        ),
+        ("bankd.status", "status", "Newcomer SnapshotPart"),
+    ],
+)
+def test_no_error_or_status_is_missing_from_all(module_name, homes, internal):
+    sources = [(ROOT / "bankd" / f"{home}.py").read_text() for home in homes.split()]
+    classes = set(re.findall(r"^class (\w+)", "".join(sources), re.MULTILINE))
+    assert classes - set(importlib.import_module(module_name).__all__) == set(internal.split())
 
 
 def test_each_page_that_introduces_repeated_warns_against_shipping_by_it():

@@ -7,7 +7,8 @@ what breaks for users. test_surface.py compares the list with the program. It al
 that is newer than the list.
 
 Each line has a name and what it is. A call has its parameters and their defaults, because callers rely on both: another
-default for `final` in `capture` would leave money on hold. Type annotations are not recorded.
+default for `final` in `capture` would leave money on hold. Type annotations are not recorded. A Python name is listed
+under its documented module only. `imports.txt` has the other paths that must keep working.
 """
 
 import ast
@@ -26,43 +27,15 @@ from tempfile import TemporaryDirectory
 import attrs
 from google.protobuf.descriptor import FieldDescriptor
 
-import bankd
+from docs.generators.import_paths import public_names
 from tests import ROOT
 
 LIST = Path(__file__).with_name("surface.txt")
-MODULES = (
-    "bankd",
-    "bankd.backup",
-    "bankd.books",
-    "bankd.client",
-    "bankd.client.legs",
-    "bankd.embedded",
-    "bankd.errors",
-    "bankd.local",
-    "bankd.money",
-    "bankd.node_errors",
-    "bankd.sql",
-    "bankd.sql.calls",
-    "bankd.sql.django",
-    "bankd.sql.sqlalchemy",
-    "bankd.status",
-    "bankd.temporal",
-    "bankd.testing",
-    "bankd.types",
-    "bankd.web",
-)
-# Of these modules, only the listed names are public. The manual shows them, or pickles name them.
-SINGLE_NAMES = {
-    "bankd.books.chart": ("Chart", "ChartInvalid"),
-    "bankd.books.reports": ("Report", "ReportLine"),
-    "bankd.testing.clients": ("FaultyBank", "MemoryBank", "SyncFaultyBank", "SyncMemoryBank"),
-    "bankd.testing.cluster": ("Clock", "SyncClock"),
-    "bankd.testing.faults": ("FaultPlan",),
-    "bankd.testing.plugin": ("async_bank", "async_faulty_bank", "bank", "faulty_bank"),
-    "bankd.testing.session": ("UnusedFault", "open_faulty_bank", "open_memory_bank"),
-    "bankd.values.velocity_limits": ("Limit", "LimitUse"),
-}
-ALSO_OFFERS = {"bankd.errors": "bankd.node_errors"}  # a module, and another one whose names count as its own
+# Members of public classes that only bankd itself uses
+INTERNAL_MEMBERS = {
+    "NodeError.exit_code", "RetryPolicy.ceiling_s", "FaultPlan.for_call", "Clusters.iter_settlements",
+    "Clusters.shared_exponent", "Payment.from_dict", "Payment.of_hold", "Payment.validate",
+}  # fmt: skip
 FIELD_TYPES = {number: name[5:].lower() for name, number in vars(FieldDescriptor).items() if name.startswith("TYPE_")}
 PROTOS = ("bank", "cluster", "entry", "gossip", "ledger", "raft", "snapshot", "storage", "wire")
 
@@ -78,12 +51,24 @@ def read_list():
 
 
 def listed_version():
-    """The version of the program that wrote the list."""
+    """The newest release at the time when the list was written."""
     return LIST.read_text().partition("\n")[0].removeprefix("# version ")
 
 
+def headings_of(changelog):
+    """The version of each section, newest first, with its date or the words "not released"."""
+    return re.findall(r"^## (\S+) \((.*)\)$", changelog, re.MULTILINE)
+
+
+def newest_release(changelog):
+    # A version that has a successor is released, whatever its heading says.
+    (version, date), (previous, _), *_ = headings_of(changelog)
+    return previous if date == "not released" else version
+
+
 def write_list():
-    lines = [f"# version {bankd.__version__}", *(f"{name}  {what}" for name, what in surface().items())]
+    version = newest_release((ROOT / "CHANGELOG.md").read_text())
+    lines = [f"# version {version}", *(f"{name}  {what}" for name, what in surface().items())]
     LIST.write_text("\n".join(lines) + "\n")
 
 
@@ -91,21 +76,12 @@ def write_list():
 
 
 def python():
-    for module_name in (*MODULES, *SINGLE_NAMES):
+    for module_name, names in public_names().items():
         module = importlib.import_module(module_name)
-        for name in SINGLE_NAMES.get(module_name) or public_names(module):
+        for name in names:
             value, full_name = getattr(module, name), f"{module_name}.{name}"
             if not inspect.ismodule(value):
                 yield from members(full_name, value) if inspect.isclass(value) else [(full_name, kind(value))]
-
-
-def public_names(module):
-    homes = (module.__name__, ALSO_OFFERS.get(module.__name__))
-    return getattr(module, "__all__", None) or [
-        name
-        for name, value in vars(module).items()
-        if name[0] != "_" and getattr(value, "__module__", module.__name__) in homes and not inspect.ismodule(value)
-    ]
 
 
 def members(full_name, cls):
@@ -121,7 +97,8 @@ def members(full_name, cls):
         fields += vars(cls("127.0.0.1:1"))
     yield from ((f"{full_name}.{name}", "attribute") for name in fields if name[0] != "_")
     for name, member in inspect.getmembers_static(cls):
-        if name[0] != "_" and name not in fields and not hasattr(BaseException, name):
+        is_internal = name[0] == "_" or any(f"{base.__name__}.{name}" in INTERNAL_MEMBERS for base in cls.__mro__)
+        if not is_internal and name not in fields and not hasattr(BaseException, name):
             yield f"{full_name}.{name}", kind(member)
 
 
