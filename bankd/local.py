@@ -79,7 +79,7 @@ class Process:
         assert not self.running, f"{self.name} runs already"
         with self.log_path.open("ab") as log:
             self.popen = subprocess.Popen(
-                # Run `child` by its path, because `prefix` may select an older release that lacks this module.
+                # Run `child` by its path, because `prefix` may select another release, whose modules differ.
                 [*self.prefix, sys.executable, "-P", child.__file__, *self.arguments],
                 stdin=_pipe_of_children()[0],
                 stdout=log,

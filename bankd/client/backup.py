@@ -123,7 +123,7 @@ class _BackupCalls:
         if lacks_setting or error.reason in (NoBackup.reason, "METHOD_UNKNOWN"):
             return NoBackup(
                 "this server does not say that it has a backup (run `bankctl backup run` beside it, and set "
-                "cluster.backed_up = true on every node, which needs release 0.12.0 or later)"
+                "cluster.backed_up = true on every node)"
             )
         for conflict in (ArchiveForked, BankReplaced):
             if error.reason == conflict.reason:

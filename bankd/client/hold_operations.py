@@ -30,7 +30,7 @@ _OPEN: Final = HoldState.OPEN  # a global is faster than a member of an enum
 
 
 class HoldOperations(Client, Protocol):
-    """The methods for holds. Writes need cluster version 8."""
+    """The methods for holds."""
 
     async def hold(
         self: Client,

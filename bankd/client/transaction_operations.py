@@ -25,7 +25,7 @@ from bankd.types import LINEARIZABLE, Currency, ReadMode
 
 
 class TransactionOperations(Client, Protocol):
-    """The methods for transactions, currencies and closed periods. Writes need cluster version 7."""
+    """The methods for transactions, currencies and closed periods."""
 
     async def submit(
         self: Client,

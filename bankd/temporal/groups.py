@@ -101,7 +101,7 @@ class Route:
         workflow_id = self._check_id if waiting is None else waiting.group_id
         advice = [self._temporal_error]
         if self._lacks_workers:
-            advice.append(f"no worker takes groups from {self._task_queue!r}: run a worker of 0.5.0 or newer")
+            advice.append(f"no worker takes groups from {self._task_queue!r}: start one with run_worker")
         if waiting is None:
             advice.append("this call has not sent it, because the settlement accounts could not be read yet")
         if workflow_id:

@@ -92,7 +92,7 @@ class Payments:
         self._clusters = clusters
         self._task_queue = task_queue
         self._is_grouped = grouped
-        self._group_queue = f"{task_queue}/groups"  # Workers of 0.4.0 would take the tasks of groups, and fail them.
+        self._group_queue = f"{task_queue}/groups"
         self._routes: dict[tuple[str, str, str], Route] = {}
 
     async def pay(
