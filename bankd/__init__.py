@@ -5,7 +5,7 @@ PYTEST_DONT_REWRITE: without this word, pytest warns if the package was imported
 
 from bankd.values import result_adapters as _result_adapters
 
-__version__ = "0.12.0"
+__version__ = "0.13.0"
 
 __all__ = [
     "LINEARIZABLE",
