@@ -3,9 +3,8 @@
 `bankctl batch` calls these functions if its input was written by `bankctl export`. A forced payment skips the checks of
 its accounts, such as the floor.
 
-The ledger compares both fields when an id is sent again, and older versions of bankctl left them out. Sending them by
-default would cause id conflicts when resuming a copy that such a version began. So they are sent only with --keep-dates
-and --keep-forced. Otherwise the user is warned that they are lost.
+The two fields are sent only with --keep-dates and --keep-forced. Otherwise the user is warned that they are lost. The
+ledger compares both when an id is sent again, so another default would cause id conflicts in a copy that was begun.
 """
 
 from collections.abc import Sequence

@@ -207,7 +207,7 @@ def capture_warning(payments: Sequence[Payment]) -> str | None:
 
 
 def split_warning(payments: Sequence[Payment]) -> str | None:
-    """Return a warning if rows look like legs, but lack the columns that say so, as in older exports."""
+    """Return a warning if rows look like legs, but the export lacks the columns that say so."""
     if not payments or not payments[0].is_recorded:
         return None
     single = next((row for row in payments if not row.legs and _LEG_ID.fullmatch(row.tx_id)), None)

@@ -50,8 +50,8 @@ FIRST_COLUMNS: Final = (
     Column("missing", TEXT),  # accounts that did not exist, with commas between
     *optional_columns(TEXT),  # memo, reference and reverses
 )
-# The columns of later releases. They come last, because scripts read CSV columns by position. A `rare` column is left
-# out of results that have no value for it.
+# Add a new column at the end of these, because scripts read CSV columns by position. A `rare` column is left out of
+# results that have no value for it.
 LATER_COLUMNS: Final = (
     *optional_columns(TEXT, newer_fields=True),
     *(one for one in leg_columns(TEXT) if one.key in ("reason", "transaction", "leg", "legs", "value_date", "labels")),
@@ -135,9 +135,9 @@ def refusal_of(transfer: Transfer, missing: tuple[str, ...], result: Result, cau
     if reason is Reason.OTHER_LEG_REFUSED:
         where = f"row {cause_row}: " if cause_row else ""
         return f"refused with its transaction ({where}{error_words(result.reason.name)})"
-    # Scripts parse the lines of plain transfers, so these lines must keep their released wording. For the reasons up to
-    # INVALID_REVERSAL, which are the oldest, that wording names no cause other than missing accounts. The legs of a
-    # transaction, and transfers with a newer reason, get the full cause.
+    # Scripts parse the lines of plain transfers, so these lines must keep their wording. For the reasons up to
+    # INVALID_REVERSAL, that wording names no cause other than missing accounts. The legs of a transaction, and
+    # transfers with another reason, get the full cause.
     why = f"{','.join(missing)} did not exist" if missing else ""
     if transfer.leg or reason > Reason.INVALID_REVERSAL:
         why = cause(transfer, missing)

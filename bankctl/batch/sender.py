@@ -29,8 +29,6 @@ from bankd.types import TransferStatus
 
 CHUNK_S: Final = 30.0  # The default timeout of one chunk. It is long enough for several failovers.
 
-TOO_OLD: Final = ("PROGRAM_TOO_OLD", "CLUSTER_VERSION_TOO_LOW")
-
 _UNKNOWN: Final = TransferStatus.UNKNOWN
 # The argument of `transfer_columns` for each field of a request.
 _ARGUMENT_NAMES: Final = {name: f"{name}s" for name in ("source", "target", "amount", "tx_id")} | {
@@ -63,7 +61,6 @@ class Sending:
         # which kinds of conflict there were.
         self.has_other_labels = False  # Only the labels differ, and the payment was not wholly refunded since.
         self.has_other_fields = False  # Another field differs.
-        self.needs_upgrade = False  # the cluster does not know transactions
         self.sums = Sums()  # only if the file uses currencies or transactions
         self.refunds = Refunds(context, prepared.last_index)
         self._context = context
@@ -81,10 +78,6 @@ class Sending:
                 for step, result in zip(chunk, chunk_results, strict=True)
             ]
             self._tally.add([(outcome, one.error) for outcome, one in zip(outcomes, chunk_results, strict=True)])
-            if plan.needs_transactions:
-                first_error = chunk_results[0].error
-                if first_error and first_error.reason in TOO_OLD:
-                    self.needs_upgrade = True
             missing = self._find_missing(chunk_results)
             for step, result, outcome in zip(chunk, chunk_results, outcomes, strict=True):
                 is_repeated = self._is_repeated(result)
@@ -123,7 +116,7 @@ class Sending:
 
     def _find_missing(self, chunk_results: Sequence[Result]) -> Mapping[str, tuple[str, ...]]:
         """Return, by transfer id, the accounts whose absence got a transfer refused."""
-        try:  # a node that knows transactions names the missing accounts itself
+        try:  # The result of a transaction names its missing accounts itself.
             return find_missing(self._context, [one for one in chunk_results if isinstance(one, Transfer)])
         except KeyboardInterrupt:  # the answers must be printed, and no more rows are sent
             self._tally.is_interrupted = True

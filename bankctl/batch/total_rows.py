@@ -7,7 +7,7 @@ only a warning. The result is a `Doubt`, and `doubtful_rows` acts on it.
 A row *fits* if it is named by a word such as `Subtotal`, or by a label such as `North Total`, and adds up all rows from
 the previous total, or to the next one. A *grand total* adds up all groups, and is named by a word, or in the last row
 by a label. A list of accounts is refused if it has two such sums, each of several rows, or if its last row begins like
-a total and adds up all others. No other single sum can be refused, because 0.11.0 opened such accounts.
+a total and adds up all others. Any other single sum may be a real account.
 """
 
 import re

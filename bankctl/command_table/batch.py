@@ -22,10 +22,10 @@ Amounts have the decimals of their accounts' currency, and may have its symbol o
 {"from":"a","to":"b","amount":1250}. In Parquet, whole numbers and floats need --units, and accounts and ids must be
 text. No amount is rounded, so a float with more than 15 digits is refused.
 
-Name each file with --batch-id, which needs cluster version 7. If a dry run refuses any row, nothing is sent, and you
-can correct the file. Otherwise the bank records the list under that id. From then on the same list continues where
-it stopped, and any other list is refused. Under a new id, rows without a tx_id are new payments, even if they are
-identical to earlier rows. So to correct a file that was sent, send only its unpaid rows under a new id.
+Name each file with --batch-id. If a dry run refuses any row, nothing is sent, and you can correct the file.
+Otherwise the bank records the list under that id. From then on the same list continues where it stopped, and any
+other list is refused. Under a new id, rows without a tx_id are new payments, even if they are identical to earlier
+rows. So to correct a file that was sent, send only its unpaid rows under a new id.
 
 A row without an id gets one that is computed from all payments of the file, from --batch-id or --run, and from
 --id-prefix. The name and the prefix may have 75 bytes together. **Without --batch-id, a file without ids pays all its

@@ -259,7 +259,7 @@ PERIOD: Final = Argument("day", "PERIOD", "a month such as 2026-11, or a last da
 PERIOD_ABOUT: Final = """\
 Closes the period and all days before it. From then on their statements never change: a transfer with a value date on
 one of these days is refused. This cannot be undone. The last day must have ended in every time zone, which it has at
-12:00 UTC of the next day. Only an admin may close a period, and the cluster needs version 9."""
+12:00 UTC of the next day. Only an admin may close a period."""
 CLOSE_PERIOD: Final = Command(
     ("period", "close"),
     "close a month, so that its statements never change",

@@ -68,14 +68,14 @@ run the same command again."""
 EXTEND_ABOUT: Final = """\
 The hold keeps its id. Only AMOUNT is tested against funds and velocity limits, and a refusal leaves the hold as it
 was. An extension never shortens the hold. **AMOUNT is added again each time**, unless you give the extension an id
-with --tx-id. It needs cluster version 12."""
+with --tx-id."""
 CAPTURE_ABOUT: Final = """\
 Moves the money to the account for which it is held, and releases what is left. With --keep-open **a part is captured
 again each time**, unless you give the capture an id with --tx-id. A capture is a payment: statements list it, and
 `bankctl reverse` returns it.
 
---beyond-hold is for a tip or a late settlement, and needs cluster version 12. It also pays after the hold has ended,
-so **it pays again each time**, unless you give --tx-id."""
+--beyond-hold is for a tip or a late settlement. It also pays after the hold has ended, so **it pays again each
+time**, unless you give --tx-id."""
 RELEASE_ABOUT: Final = """\
 The account that was to pay can spend the money again. With AMOUNT, the rest stays held, and **that part is released
 again each time**, unless you give the release an id with --tx-id."""

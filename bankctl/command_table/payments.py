@@ -40,8 +40,7 @@ TX_ID_ABOUT: Final = (
 )
 SPEND_ABOUT: Final = """\
 Each account gives what it has available, until AMOUNT is reached. If they have too little in total, nothing moves. A
-closed or expired account gives nothing. The payment is one transaction, with a leg for each account. Several
-accounts need cluster version 10.
+closed or expired account gives nothing. The payment is one transaction, with a leg for each account.
 
 With --prefix, the account that expires first pays first, and those without an expiry follow in the order of their
 ids. End the prefix with a separator, because ann also selects anna:paid. With --tx-id it is safe to run the same
@@ -49,8 +48,8 @@ command again, even if the prefix selects other accounts by then."""
 WATERFALL_ABOUT: Final = """\
 Each account takes what fits below its ceiling, and the rest goes on to the next. So a debt, which is a balance below
 0 with the ceiling 0, is never overpaid. If money is left after the last account, or if FROM has too little, nothing
-moves. The payment is one transaction, with a leg for each account, and needs cluster version 11. With --tx-id it is
-safe to run the same command again."""
+moves. The payment is one transaction, with a leg for each account. With --tx-id it is safe to run the same command
+again."""
 SUBMIT_ABOUT: Final = """\
 The legs run in order, and all take effect or none. A refusal names the leg and the cause, and the exit code is 1.
 With --tx-id it is safe to run the same command again. Words within a leg are quoted as in a shell. These are the

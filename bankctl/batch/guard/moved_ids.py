@@ -83,7 +83,7 @@ def may_conflict(context: CommandContext, plan: Plan, index: int) -> bool:
         requests = [step.transaction() if plan.needs_transactions else step.transfer() for step in steps]
         try:
             results = context.bank.dry_run(requests, read=read, timeout_s=context.at_most_s(LOOK_UP_S)).results
-        except BankError:  # An old node does not support dry runs, and a tenant's dry run may be denied.
+        except BankError:  # A tenant's dry run may be denied.
             return True
         if any(isinstance(getattr(result, "error", None), IdConflict) for result in results):
             return True

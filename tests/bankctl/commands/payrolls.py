@@ -24,7 +24,7 @@ def paid(bank):
 
 
 def pay_as_before(ask, monkeypatch, rows_sent, flags=""):
-    """Pay 20.00 to ann and 1900.00 to ben, as an older release did from any workbook with these values."""
+    """Pay 20.00 to ann and 1900.00 to ben, under the ids of any workbook with these values."""
     with monkeypatch.context() as patch:
         patch.setattr("bankctl.batch.plan.Plan.chunks", lambda plan: iter([[*plan.steps()][:rows_sent]]))
         ask(f"batch - --format csv {flags}", stdin=b"from,to,amount\nfirm,ann,20.00\nfirm,ben,1900.00\n")

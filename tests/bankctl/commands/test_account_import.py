@@ -9,7 +9,6 @@ from bankctl.batch.layout import BatchInvalid, Naming
 from bankctl.batch.source.table import Source
 from bankctl.commands.accounts import account_import
 from bankd.client import NO_CEILING, NO_FLOOR, DryRunResult, SyncBankClient, legs
-from bankd.core.versions import TRANSACTIONS_SINCE
 from bankd.errors import Code, Exit, Refusal
 from bankd.types import DEFAULT_CURRENCY, Currency
 from tests.bankctl.harness import bankctl
@@ -239,8 +238,6 @@ def test_nothing_is_opened_if_its_settings_could_not_follow(ask, server, bank, m
     with monkeypatch.context() as patch:
         patch.setattr(SyncBankClient, "dry_run", lambda *_, **__: DryRunResult((), 1, 1, denied=True))
         assert ask(IMPORT, stdin=file).exit is Exit.NOT_ALLOWED
-    server.reads = TRANSACTIONS_SINCE - 1
-    assert "PROGRAM_TOO_OLD" in ask(IMPORT, stdin=file).err
     assert server.bank.ledger.account_count == 2
 
 

@@ -10,19 +10,12 @@ from bankctl.batch.source.table import FILE_BYTES_MAX
 from bankctl.batch.tally import CHUNK_ROWS
 from bankctl.ledger.lookups import ONE_BY_ONE_MAX
 from bankd.base.text.spreadsheet import for_spreadsheet, from_spreadsheet
-from bankd.core.versions import CLUSTER_VERSION_NEWEST, REVERSALS_SINCE
 from bankd.errors import Code, Exit, Refusal
 from tests import ROOT
 from tests.bankctl.harness import bankctl
 from tests.client.fake_server import Answer, DropAfter, NeverAnswer, Refuse
 
 GOOD = b"from,to,amount,tx_id\nacct1,acct2,2.00,\nacct1,acct2,3.00,own\n"
-
-
-@pytest.fixture(autouse=True)
-def _node_with_history(server):
-    """Otherwise each batch warns that it cannot look for look-alikes."""
-    server.reads = REVERSALS_SINCE
 
 
 def test_every_row_gets_one_line_and_the_worst_gives_the_code(ask, tmp_path):
@@ -151,7 +144,6 @@ def test_the_same_file_again_says_of_each_row_what_became_of_it_and_when(ask):
 
 @pytest.mark.parametrize("flag", ["--batch-id", "--run"])
 def test_a_file_of_which_every_row_was_refused_is_paid_under_a_new_name(ask, server, flag):
-    server.reads = CLUSTER_VERSION_NEWEST
     file = b"from,to,amount\nacct2,acct1,2.00\nacct2,acct1,3.00\n"
     ask("batch - --format csv", stdin=file)
     ask("transfer acct1 acct2 6.00")
@@ -263,8 +255,7 @@ def test_rows_are_sent_in_chunks_and_in_order(ask, server):
 
 
 def script_writes(server, *steps):
-    """Say what happens to the next writes. The node is a new one, so it need not be asked for each id before."""
-    server.reads = CLUSTER_VERSION_NEWEST
+    """Say what happens to the next writes."""
     server.before_writes += [partial(server.script, step) for step in steps]
 
 
@@ -383,7 +374,6 @@ WITH_MEMOS = b"from,to,amount,memo\nacct1,acct2,1.00,rent January\nacct1,acct2,1
 
 
 def test_a_file_may_have_a_memo_for_each_payment(ask, server):
-    server.reads = 2
     rows = ask("batch - --format csv -o json", stdin=WITH_MEMOS).json["rows"]
     assert [row.get("memo") for row in rows] == ["rent January", None]
     assert ask(f"status {rows[0]['tx_id']} -o json").json["memo"] == "rent January"
@@ -397,7 +387,6 @@ def test_a_file_may_have_a_memo_for_each_payment(ask, server):
 
 
 def test_a_file_may_have_references_beside_or_without_memos(ask, server):
-    server.reads = 4
     content = b"from,to,amount,reference\nacct1,acct2,1.00,inv-7\n"
     [row] = ask("batch - --format csv -o json", stdin=content).json["rows"]
     assert ask(f"status {row['tx_id']} -o json").json["reference"] == "inv-7"
@@ -411,7 +400,6 @@ def test_a_file_may_have_references_beside_or_without_memos(ask, server):
 
 def test_a_memo_column_that_was_ignored_before_is_ignored_again(ask, server):
     """Its payments keep the ids that they had. Without --ignore all of them would get new ones, and be paid again."""
-    server.reads = 2
     without_memos = WITH_MEMOS.replace(b",rent January", b"").replace(b"00,\n", b"00\n").replace(b",memo", b"")
     assert "2 committed" in ask("batch - --format csv", stdin=without_memos).err
     assert "2 already paid" in ask("batch - --format csv --ignore memo", stdin=WITH_MEMOS).err

@@ -315,7 +315,7 @@ def test_two_files_of_one_run_do_not_block_each_other(send, bank):
     assert (send(LIST).exit, got(bank)) == (Exit.OK, [181_00, 420_00, 35_00])
 
 
-# Names, and old clusters
+# Names
 
 
 @pytest.mark.parametrize(
@@ -369,20 +369,6 @@ def test_edited_run_is_refused_under_its_own_id_prefix(send, bank):
     send(LIST, "--run nov --id-prefix a-")
     ran = send(LIST.replace("35.00", "53.00"), "--batch-id nov --id-prefix a-")
     assert ("with another list of payments" in ran.err, got(bank)) == (True, ONCE)
-
-
-@pytest.mark.parametrize(("node", "version"), [(1, 1), (6, 6), (12, 6)])
-@pytest.mark.parametrize("flags", ["", "--dry-run"])
-def test_cluster_before_version_7_is_refused_and_nothing_is_paid(send, bank, server, node, version, flags):
-    server.reads, server.bank.version = node, version
-    ran = send(LIST, f"--batch-id nov {flags}")
-    assert f"--batch-id needs cluster version 7, and this cluster has version {version}" in ran.err
-    assert (ran.exit, got(bank)) == (Exit.UNAVAILABLE, NOTHING)
-
-
-def test_cluster_of_version_7_is_enough(send, bank, server):
-    server.accepts = server.bank.version = 7
-    assert (send(LIST).exit, send(WITH_IDS).exit, got(bank)) == (Exit.OK, Exit.ID_CONFLICT, ONCE)
 
 
 def test_yen_are_one_list_in_csv_and_json(send, bank):

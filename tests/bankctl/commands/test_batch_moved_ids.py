@@ -3,7 +3,8 @@
 import pytest
 
 from bankctl.batch.guard.recent import DAY_NS
-from bankd.errors import Exit
+from bankd.client import SyncBankClient
+from bankd.errors import Code, Exit, NotAllowed, Refusal
 from tests.bankctl.commands.club import bank as bank
 from tests.bankctl.commands.club import got
 from tests.bankctl.commands.club import send as send
@@ -63,8 +64,11 @@ def test_conflict_without_a_move_stops_only_its_row(send, bank, first, second, p
     assert (send(numbered(*second), "").exit, got(bank)) == (Exit.ID_CONFLICT, paid)
 
 
-def test_old_node_is_asked_for_each_id(send, bank, server):
-    server.reads = 1
+def test_each_id_is_looked_up_if_the_dry_run_is_denied(send, bank, monkeypatch):
+    def deny(*_, **__):
+        raise NotAllowed(Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", "not allowed"))
+
+    monkeypatch.setattr(SyncBankClient, "dry_run", deny)
     send(numbered(COACH, HALL), "")
     assert ("IDS_MOVED" in send(numbered(REFEREE, COACH, HALL), "").err, got(bank)) == (True, [180_00, 420_00, 0])
 

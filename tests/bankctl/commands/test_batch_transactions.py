@@ -203,15 +203,6 @@ def test_no_transaction_is_cut_between_two_requests(send, bank):
     assert received(bank) == {"shop": 1001}
 
 
-@pytest.mark.slow
-def test_a_cluster_that_is_too_old_pays_no_row(send, server):
-    server.reads = 1
-    rows = "acct1,acct2,0.01,\n" * 1000 + "acct1,acct2,0.01,2026-11-30\n"
-    ran = send(f"from,to,amount,value_date\n{rows}")
-    assert (ran.exit, server.batch_rows) == (Exit.UNAVAILABLE, [])
-    assert "value dates and labels need cluster version 7" in ran.err
-
-
 DETAILED = """\
 transaction,from,to,amount,value_date,labels,memo
 a,eur,shop,9.00,2026-11-30,k=v,rent

@@ -3,8 +3,7 @@
 import attrs
 import pytest
 
-from bankd.client import NO_FLOOR, SyncBankClient, TransferRequest, legs
-from bankd.core.versions import CLUSTER_VERSION_NEWEST, TRANSACTIONS_SINCE
+from bankd.client import NO_FLOOR, SyncBankClient, legs
 from bankd.errors import Exit
 from bankd.types import LINEARIZABLE, AtLeast, Bounded, Stale
 from tests.bankctl.harness import bankctl, read_modes
@@ -21,15 +20,8 @@ acct1,acct2,1.50,refused,
 """
 
 
-ONLY_NEW_NODES = pytest.mark.parametrize("paid", [CLUSTER_VERSION_NEWEST], indirect=True)
-ONLY_OLD_NODES = pytest.mark.parametrize("paid", [TRANSACTIONS_SINCE - 1], indirect=True)
-
-
-@pytest.fixture(
-    autouse=True, params=[CLUSTER_VERSION_NEWEST, TRANSACTIONS_SINCE - 1], ids=["at the node", "in bankctl"]
-)
-def paid(server, ask, request):
-    server.reads = server.bank.version = request.param
+@pytest.fixture(autouse=True)
+def paid(ask):
     ask("transfer acct1 acct2 2.00 --tx-id old")
     ask("transfer acct1 acct2 1.00 --tx-id taken")
     ask("reverse taken --tx-id back")
@@ -100,58 +92,6 @@ def test_what_is_recorded_after_its_index_does_not_count(ask, server, monkeypatc
     assert ask("balance acct1 -o json").json["balance"] == "150"
 
 
-@pytest.mark.seeds
-@ONLY_OLD_NODES
-def test_a_large_file_takes_few_questions_and_part_of_it_is_found_in_any_order(ask, server):
-    """A file without ids gets its own. So if a run of it was cut short, a sample shows that."""
-    for number in range(20):
-        server.bank.open_account(f"staff{number}", 0)
-    file = "from,to,amount\n" + "".join(f"acct1,staff{row % 20},0.{row % 99 + 1:02}\n" for row in range(2000))
-    server.requests.clear()
-    ran = ask("batch - --format csv --dry-run -o json", stdin=file.encode())
-    assert len(server.requests) < 300
-    assert {row["status"] for row in ran.json["rows"]} == {"COMMITTED_OK", "COMMITTED_INSUFFICIENT_FUNDS"}
-    last_rows = [
-        TransferRequest(row["from"], row["to"], int(row["amount"]), row["tx_id"]) for row in ran.json["rows"][1000:]
-    ]
-    with SyncBankClient(server.address) as client:
-        client.transfer_many(last_rows)
-    rows = ask("batch - --format csv --dry-run -o json", stdin=file.encode()).json["rows"]
-    assert [row.get("repeated") for row in rows] == [None] * 1000 + [True] * 1000
-
-
-@ONLY_OLD_NODES
-def test_balances_are_those_at_its_index_also_of_many_accounts_while_others_pay(ask, server, monkeypatch):
-    """Each answer may be of another moment, so later changes are taken back."""
-
-    def pay_first(self, *arguments, limit, **options):
-        if limit > 1:
-            with SyncBankClient(server.address) as other:
-                other.transfer("acct1", "acct2", 900)
-                other.create_account("late", initial_balance=500)
-        return list_accounts(self, *arguments, limit=limit, **options)
-
-    for number in range(20):
-        server.bank.open_account(f"staff{number}", 0)
-    list_accounts = SyncBankClient.list_accounts
-    monkeypatch.setattr(SyncBankClient, "list_accounts", pay_first)
-    file = "from,to,amount\n" + "".join(f"acct1,staff{row},0.50\n" for row in range(20)) + "late,acct1,1.00\n"
-    *paid, late = ask("batch - --format csv --dry-run -o json", stdin=file.encode()).json["rows"]
-    assert {row["status"] for row in paid} == {"COMMITTED_OK"}
-    assert (late["status"], late["missing"]) == ("COMMITTED_INVALID_ACCOUNT", "late")
-
-
-@pytest.mark.parametrize(("column", "needed"), [("memo", 2), ("reference", 4), ("reverses", 4)])
-def test_what_the_cluster_can_record_only_after_its_upgrade_is_refused_before_it(ask, server, column, needed):
-    file = f"from,to,amount,{column}\nacct2,acct1,1.00,old\n".encode()
-    server.bank.version = needed - 1
-    ran = ask("batch - --format csv --dry-run", stdin=file)
-    assert (ran.exit, ran.out) == (Exit.UNAVAILABLE, "")
-    assert f"CLUSTER_VERSION_TOO_LOW: {column} needs cluster version {needed}, and this cluster has" in ran.err
-    server.bank.version = needed
-    assert "would be committed" in ask("batch - --format csv --dry-run", stdin=file).out
-
-
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("word", "mode", "age"),
@@ -198,7 +138,6 @@ def test_only_a_dry_run_takes_its_read_mode_from_the_environment(server, flag, w
     assert set(read_modes(server)) - {AtLeast(6)} == {mode}
 
 
-@ONLY_NEW_NODES
 def test_transactions_currencies_and_settings_count(ask, server):
     with SyncBankClient(server.address) as bank:
         yen = [legs.open("ext", currency="JPY", floor=NO_FLOOR), legs.open("ann", currency="JPY", ceiling=2000)]
@@ -218,7 +157,6 @@ def test_transactions_currencies_and_settings_count(ask, server):
     assert (dry.exit, outcomes[0]) == (real.exit, outcomes[1])
 
 
-@ONLY_NEW_NODES
 def test_a_denial_and_a_later_index_are_warnings_that_keep_the_exit_code(ask, monkeypatch):
     def dry_run(*arguments, **options):
         return attrs.evolve(real(*arguments, **options), denied=True, last_index=9)

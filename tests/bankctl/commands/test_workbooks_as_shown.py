@@ -1,6 +1,6 @@
 """A workbook is read as it shows, or bankctl says so: number formats, struck cells, sums and the open tab.
 
-Releases up to 0.11.0 paid the stored values. So they sent what is still sent for a CSV file with those values.
+A workbook has the ids of a CSV file with its stored values. So the tests send that file to have its rows on record.
 """
 
 from io import BytesIO
@@ -253,16 +253,6 @@ def test_dry_run_of_a_partly_paid_file_shows_a_row_that_differs_from_its_record(
     book = formatted([[*HEADER, "tx_id"], ["firm", "ann", (21, "0.00"), "a"], ["firm", "ben", STRUCK, "b"]])
     ran = ask("batch - --dry-run", stdin=book)
     assert ("id conflict" in ran.out, "refunded since" in ran.out, "1900" in ran.out) == (True, True, False), ran
-
-
-def test_faults_of_a_partly_paid_file_come_before_a_refusal_of_its_dry_run(ask, server):
-    for name, balance in [("firm", 10_000), ("ann", 0), ("ben", 0)]:
-        server.bank.open_account(name, balance)
-    server.bank.version = 1  # It knows no references.
-    ask("batch - --format csv", stdin=b"from,to,amount,tx_id\nfirm,ann,20,a\n")
-    rows = [["firm", "ann", 20, "a", ""], ["firm", "ben", (1900, "General", "struck"), "b", "x"]]
-    ran = ask("batch - --dry-run --units major", stdin=formatted([[*HEADER, "tx_id", "reference"], *rows]))
-    assert (ran.exit, "C3 is struck through" in ran.err, "paid already" in ran.err) == (Exit.USAGE, True, True), ran
 
 
 def test_faults_of_a_partly_paid_file_come_before_a_denial_of_its_dry_run(ask, bank, monkeypatch):
