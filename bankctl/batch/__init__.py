@@ -9,7 +9,7 @@ These words recur here, and in commands/batch:
 - A *row* is a row of the file, and not of the history. `Payment` is a parsed row of a file of payments.
 - A *step* (`plan.Step`) is what takes effect atomically: one row, or all rows of a transaction.
 - A row without a `tx_id` gets a *computed id*, which `computed_ids` derives from all payments of the file. The
-  parameter `run` is the name given with --run or --batch-id, which goes into each computed id.
+  --batch-id goes into each computed id, too.
 - An id is *on record* if the ledger has an outcome for it, even a refusal. That outcome is the row's *record*.
 - A *reading* is one way to parse a file. Other flags may parse the same file into other payments, with other ids.
 - An *export* is a file of recorded rows that bankctl has written, and that is now copied into a bank (`recorded`).

@@ -6,8 +6,8 @@ user sends the file again to continue, and a file that was sent before moves not
 two numbers and are two payments.
 
 The ids belong to the file as a whole: with one row changed, all are new. If each row were hashed alone, this month's
-rent would be taken for a repeat of last month's. To pay the same file again on purpose, the user gives it a new name
-with --run or --batch-id. That name (`run`) becomes a part of each id.
+rent would be taken for a repeat of last month's. To pay the same file again on purpose, the user gives it a new
+--batch-id, which becomes a part of each id.
 
 The value of --id-prefix is put in front of the whole id. Suppose that a user sends a file without a prefix, in whole or
 in part, and later sends it again with one. The file then keeps its ids without the prefix, so nothing is paid twice.
@@ -40,19 +40,19 @@ from bankd.core.columns import Values
 from bankd.types import ID_BYTES_MAX, LEGS_MAX
 
 HASH_DIGITS: Final = 32  # 128 bits, so that collisions are negligible
-# What the longest id, PREFIXbatch-RUN-HASH-NUMBER#LEG, leaves for PREFIX and RUN together.
+# What the longest id, PREFIXbatch-NAME-HASH-NUMBER#LEG, leaves for the id prefix and the batch id together.
 NAMES_BYTES_MAX: Final = ID_BYTES_MAX - HASH_DIGITS - len(f"batch---99999999#{LEGS_MAX}")
 TEXTS: Final = ("memo", "reference", "reverses")
 HASHED: Final = (*TEXTS, "transaction")
-# Matches PREFIXbatch-RUN-HASH-NUMBER, in which PREFIX and RUN are optional.
-_COMPUTED_ID: Final = re.compile(rf"(?P<stem>.*?batch-(?:(?P<run>[\w.-]+)-)?[0-9a-f]{{{HASH_DIGITS}}})-[0-9]+")
+# Matches PREFIXbatch-NAME-HASH-NUMBER, in which PREFIX and NAME, the batch id, are optional.
+_COMPUTED_ID: Final = re.compile(rf"(?P<stem>.*?batch-(?:(?P<batch_id>[\w.-]+)-)?[0-9a-f]{{{HASH_DIGITS}}})-[0-9]+")
 
 
 class SentFile(NamedTuple):
     """The file that a computed id belongs to."""
 
     stem: str  # how all its ids begin
-    run: str  # its --batch-id or --run, or ""
+    run: str  # its --batch-id, or ""
 
 
 class Ids:
@@ -66,7 +66,7 @@ class Ids:
     """
 
     def __init__(
-        self, payments: Sequence[Payment], run: str | None, *, without: Collection[str] = (), dated: bool = False
+        self, payments: Sequence[Payment], batch_id: str | None, *, without: Collection[str] = (), dated: bool = False
     ) -> None:
         self._payments = payments
         groups = () if "transaction" in without else groups_of(payments).values()
@@ -77,7 +77,7 @@ class Ids:
         # The lines are hashed and numbered in sorted order. Otherwise sorting a sheet would pay it again.
         order = self._sorted_positions(lines)
         self.digest = digest_of(map(lines.__getitem__, order))
-        self._prefix = f"batch-{run}-{self.digest}" if run else f"batch-{self.digest}"
+        self._prefix = f"batch-{batch_id}-{self.digest}" if batch_id else f"batch-{self.digest}"
         self._numbers = self._number_rows(order)
 
         # `first_row_ids` needs the first row without an id, and the lowest-numbered row that is equal to that row.
@@ -154,7 +154,7 @@ class Ids:
 def file_of(tx_id: str) -> SentFile | None:
     """Return the file for which this id of a transfer or transaction was computed, or None for any other id."""
     match = _COMPUTED_ID.fullmatch(tx_id)
-    return SentFile(match["stem"], match["run"] or "") if match else None
+    return SentFile(match["stem"], match["batch_id"] or "") if match else None
 
 
 def line_of(row: Payment, without: Collection[str], *, dated: bool) -> str:

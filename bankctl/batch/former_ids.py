@@ -46,16 +46,16 @@ DELETE_OR_OPEN: Final = (
 )
 
 
-def refuse_former_ids(plan: Plan, source: Source, run: str | None, ledger: Records, id_prefix: str) -> None:
+def refuse_former_ids(plan: Plan, source: Source, batch_id: str | None, ledger: Records, id_prefix: str) -> None:
     """Raise BatchInvalid if the file is on record under former ids. Raises BankError."""
-    if not run:  # A file is meant to be paid again under a new name.
+    if not batch_id:  # Under a batch id, an equal file is a new payment.
         _refuse_hash_of_bytes(plan.payments, source.content, ledger)
     _refuse_untidy_ids(plan, ledger)
     if source.with_escapes:
         escaped_source = attrs.evolve(source, content=source.with_escapes, labels="")
         escaped = _valid_rows(read_batch, escaped_source)
         _refuse_escaped_rows(plan.payments, escaped, ledger)
-        _refuse_hash_of_escapes(plan.payments, escaped, escaped_source, run, EitherPrefix(ledger, id_prefix))
+        _refuse_hash_of_escapes(plan.payments, escaped, escaped_source, batch_id, EitherPrefix(ledger, id_prefix))
 
 
 def _refuse(row: Payment, recorded: Transfer) -> NoReturn:
@@ -139,15 +139,19 @@ def _id_and_texts(row: Payment) -> tuple[object, ...]:
 
 
 def _refuse_hash_of_escapes(
-    payments: Sequence[Payment], escaped: Sequence[Payment], escaped_source: Source, run: str | None, ledger: Records
+    payments: Sequence[Payment],
+    escaped: Sequence[Payment],
+    escaped_source: Source,
+    batch_id: str | None,
+    ledger: Records,
 ) -> None:
     """Refuse a file that was started under the ids that are computed from its escapes, with or without some columns."""
     if not needs_ids(escaped):
         return
-    refuse_ignored_columns(escaped, escaped_source, run, ledger)
-    if own_ids(escaped, run).digest == own_ids(payments, run).digest:  # An escape in a label changes no id.
+    refuse_ignored_columns(escaped, escaped_source, batch_id, ledger)
+    if own_ids(escaped, batch_id).digest == own_ids(payments, batch_id).digest:  # An escape in a label changes no id.
         return
-    former = find_spelling(escaped, as_hashed(escaped), run, ledger).ids
+    former = find_spelling(escaped, as_hashed(escaped), batch_id, ledger).ids
     for transfer in ledger.transfers(former.first_row_ids()).values():
         _refuse(next(row for row in escaped if not row.tx_id), transfer)
 

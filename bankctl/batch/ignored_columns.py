@@ -18,20 +18,20 @@ from bankctl.batch.sent_before import Spelling, plurals, refuse, subsets_of
 from bankctl.batch.source.table import Source
 
 
-def refuse_ignored_columns(payments: Sequence[Payment], source: Source, run: str | None, ledger: Records) -> None:
+def refuse_ignored_columns(payments: Sequence[Payment], source: Source, batch_id: str | None, ledger: Records) -> None:
     """Raise SentBefore if the file is on record with some of the columns that it ignores now. Raises BankError."""
     ignored = source.naming.ignored
     ignored_hashed = [name for name in HASHED if name in ignored]
     if not ignored_hashed or not needs_ids(payments):
         return
-    own = Ids(as_hashed(payments), run)
+    own = Ids(as_hashed(payments), batch_id)
     for columns in subsets_of(ignored_hashed):
         naming = attrs.evolve(source.naming, ignored=[name for name in ignored if name not in columns])
         try:
             rows = as_hashed(read_batch(attrs.evolve(source, naming=naming)))
         except BatchInvalid:  # An invalid file was never sent.
             continue
-        earlier = Ids(rows, run)
+        earlier = Ids(rows, batch_id)
         if earlier.first_row_ids() == own.first_row_ids():  # The columns are empty.
             continue
         # A file that was also started without the columns may be resumed.

@@ -11,7 +11,7 @@ The ledger pays an id only once. So a file without ids is paid again exactly if 
 | has gained value dates or labels, or has other labels or none | It is refused, too. |
 | has all its value dates changed | It is a new file, and is paid. But other_order.py refuses a changed --date-order. |
 | has only some value dates changed | That depends on its first and its last dated row (see below). |
-| has another row, or is sent under another run | It is a new file, and is paid. |
+| has another row, or is sent under another batch id | It is a new file, and is paid. |
 
 Only the first and the last dated row are compared with their records. If no row of the file has one of these recorded
 days any more, it is a new file. Otherwise it keeps its ids, and is refused if either of the two rows has another day.
@@ -77,7 +77,7 @@ class Spelling:
 
 
 def choose_ids(
-    payments: Sequence[Payment], hashed: list[Payment], run: str | None, ledger: Records, id_prefix: str = ""
+    payments: Sequence[Payment], hashed: list[Payment], batch_id: str | None, ledger: Records, id_prefix: str = ""
 ) -> Ids:
     """Return the ids of a file. If it was sent before, these are the ids that it had then, so no row is paid again.
 
@@ -89,12 +89,12 @@ def choose_ids(
       BankError: the ledger could not be asked.
     """
     if not needs_ids(payments):  # Every row has its own `tx_id`.
-        unused = Ids(hashed, run)
+        unused = Ids(hashed, batch_id)
         unused.begin_with(id_prefix)
         return unused
 
     records = EitherPrefix(ledger, id_prefix)
-    spelling = find_spelling(payments, hashed, run, records)
+    spelling = find_spelling(payments, hashed, batch_id, records)
     refuse_other_details(spelling, records)
 
     # A prefix would give new ids to a file that was started before its sender had one, and so pay it again.
@@ -103,14 +103,16 @@ def choose_ids(
     return spelling.ids
 
 
-def find_spelling(payments: Sequence[Payment], hashed: list[Payment], run: str | None, ledger: Records) -> Spelling:
+def find_spelling(
+    payments: Sequence[Payment], hashed: list[Payment], batch_id: str | None, ledger: Records
+) -> Spelling:
     """Return the spelling and the ids, without a prefix, for a file in which some rows have no `tx_id`.
 
     Raises BatchInvalid if the file was sent before without one of its HASHED columns.
     """
-    spelling = spelling_on_record(payments, hashed, run, ledger)
-    refuse_added_columns(hashed, run, ledger)
-    return dated_if_needed(spelling, run, ledger)
+    spelling = spelling_on_record(payments, hashed, batch_id, ledger)
+    refuse_added_columns(hashed, batch_id, ledger)
+    return dated_if_needed(spelling, batch_id, ledger)
 
 
 def was_started_without_prefix(ids: Ids, records: EitherPrefix) -> bool:
@@ -121,14 +123,14 @@ def was_started_without_prefix(ids: Ids, records: EitherPrefix) -> bool:
 
 
 def spelling_on_record(
-    payments: Sequence[Payment], hashed: list[Payment], run: str | None, ledger: Records
+    payments: Sequence[Payment], hashed: list[Payment], batch_id: str | None, ledger: Records
 ) -> Spelling:
     """Return the spelling in which the file was sent before, or else its own.
 
     Without this step, a file could be paid again after it was converted between CSV and JSON.
     """
-    own = Spelling(hashed, Ids(hashed, run))
-    others = [Spelling(rows, Ids(rows, run)) for rows in respelled(payments) if rows != hashed]
+    own = Spelling(hashed, Ids(hashed, batch_id))
+    others = [Spelling(rows, Ids(rows, batch_id)) for rows in respelled(payments) if rows != hashed]
     if not others:
         return own
 
@@ -200,7 +202,7 @@ def has_two_decimals(row: Payment) -> bool:
     return row.currency.exponent == DEFAULT_CURRENCY.exponent
 
 
-def dated_if_needed(undated: Spelling, run: str | None, ledger: Records) -> Spelling:
+def dated_if_needed(undated: Spelling, batch_id: str | None, ledger: Records) -> Spelling:
     """Return ids that cover the value dates if the file repeats another file's payments for other days.
 
     Value dates are usually not hashed. Without this step, December's rent would get the ids of November's, and would
@@ -210,7 +212,7 @@ def dated_if_needed(undated: Spelling, run: str | None, ledger: Records) -> Spel
     rows = undated.rows
     if not any(row.value_date and not row.tx_id for row in rows):
         return undated
-    dated = Spelling(rows, Ids(rows, run, dated=True))
+    dated = Spelling(rows, Ids(rows, batch_id, dated=True))
 
     samples = recorded_samples(undated, ledger)
     recorded_days = {day_of(transfer) for position, transfer in samples.items() if rows[position].value_date}
@@ -225,14 +227,14 @@ def dated_if_needed(undated: Spelling, run: str | None, ledger: Records) -> Spel
     return dated if dated.ids.was_started(ledger) else undated
 
 
-def refuse_added_columns(payments: Sequence[Payment], run: str | None, ledger: Records) -> None:
+def refuse_added_columns(payments: Sequence[Payment], batch_id: str | None, ledger: Records) -> None:
     """Refuse a file that was sent before without some of its HASHED columns.
 
     For example, it was sent with `--ignore memo`, or before it had memos. Its rows have other ids now, so all of them
     would be paid again.
     """
     for without in subsets_of(hashed_columns(payments)):
-        earlier = Spelling(payments, Ids(payments, run, without=without))
+        earlier = Spelling(payments, Ids(payments, batch_id, without=without))
         if earlier.ids.was_started(ledger):
             differences = differences_from_record(earlier, ledger)
             also_without = [name for name, how in differences.items() if how is Difference.SENT_WITHOUT]

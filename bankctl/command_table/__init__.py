@@ -79,6 +79,8 @@ _GUESSES_BY_COMMAND: Final = {
     "snapshot save": ("backup create", "snapshot create"),
     "backup check": ("backup status", "backup verify"),
     "context add": ("login", "config"),
+    "batch --batch-id with the same name": ("batch --run",),  # Without the name, a paid file would be paid again.
+    "batch --keep-dates": ("batch --keep-days",),
     "help flags": ("flags", "options"),
     "bankd restore": ("restore", "backup restore", "snapshot restore"),
     "bankd serve": ("serve", "start"),

@@ -27,10 +27,10 @@ Otherwise the bank records the list under that id. From then on the same list co
 other list is refused. Under a new id, rows without a tx_id are new payments, even if they are identical to earlier
 rows. So to correct a file that was sent, send only its unpaid rows under a new id.
 
-A row without an id gets one that is computed from all payments of the file, from --batch-id or --run, and from
---id-prefix. The name and the prefix may have 75 bytes together. **Without --batch-id, a file without ids pays all its
-rows again if you edit it. It also does if you change one of these flags.** Only a file that was begun without a prefix
-keeps its ids when you add one.
+A row without an id gets one that is computed from all payments of the file, from --batch-id, and from
+--id-prefix. The batch id and the prefix may have 75 bytes together. **Without --batch-id, a file without ids pays all
+its rows again if you edit it. It also does if you change one of these flags.** Only a file that was begun without a
+prefix keeps its ids when you add one.
 
 A row gets a warning if a payment in the last 40 days has the same accounts and amount. A file that was clearly paid
 before is refused. This check reads about 3,000 payments, or three for every ten rows of a larger file. With
@@ -54,7 +54,6 @@ BATCH: Final = Command(
         *FILE_FLAGS,
         Flag("--from", "the account that pays, if the file has no `from` column", "ACCOUNT"),
         Flag("--batch-id", "idempotency key of the whole file: it pays one list of payments, once", "ID", parse_run),
-        Flag("--run", "pay a file without ids again, once for each name; --batch-id is safer", "NAME", parse_run),
         *CONFIRMING,
         Flag(
             "--expect-total",
@@ -88,7 +87,6 @@ BATCH: Final = Command(
             "for an export: force the payments that were forced, and all captures; needs a manager's permissions",
         ),
         KEEP_DATES,
-        Flag("--keep-days", "an older name of --keep-dates", same_as=KEEP_DATES.word),
         attrs.evolve(
             TIMEZONE, summary="with --keep-dates: the time zone of your books, such as Europe/Zurich", needs=KEEP_DATES
         ),

@@ -50,12 +50,11 @@ class Flag:
     timeout_s: float | None = None  # if the flag is given, it replaces the command's timeout
     needs: "Flag | None" = None  # a switch without which this flag is refused, and its variable is ignored
     collect: Callable[[list[Any]], object] | None = None  # makes the flag repeatable, and combines its values
-    same_as: str = ""  # makes this flag an alias (an older name) of the named flag
 
     @property
     def name(self) -> str:
         """The parameter of the command's function. That of --from is `from_`."""
-        name = (self.same_as or self.word).removeprefix("--").replace("-", "_")
+        name = self.word.removeprefix("--").replace("-", "_")
         return f"{name}_" if iskeyword(name) else name
 
     @property
@@ -111,7 +110,7 @@ class Grammar:
     groups: tuple[Group, ...]
     global_flags: tuple[Flag, ...]
     tasks: Mapping[str, Sequence[str]] = attrs.field(factory=dict)  # the first words of commands, as --help groups them
-    guesses: Mapping[str, str] = attrs.field(factory=dict)  # the right command for words that people try
+    guesses: Mapping[str, str] = attrs.field(factory=dict)  # the right command or flag for words that people try
 
     @property
     def root(self) -> Group:

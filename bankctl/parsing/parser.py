@@ -192,7 +192,8 @@ def split_flags(grammar: Grammar, argv: Sequence[str]) -> tuple[Typed, list[str]
     except UnknownFlag as unknown:
         found, _, _ = find_command(grammar, words)
         flags = grammar.every_flag() if isinstance(found, Group) else grammar.flags_of(found)
-        meant = suggestion(str(unknown), [flag.word for flag in flags])
+        guessed = grammar.guesses.get(f"{found.typed} {unknown}")
+        meant = f"; did you mean {guessed}?" if guessed else suggestion(str(unknown), [flag.word for flag in flags])
         raise usage(f"unknown flag {unknown}{meant}", help_hint(found)) from None
     return typed, words
 

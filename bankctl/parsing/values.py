@@ -32,9 +32,9 @@ from bankd.types import (
     Stale,
 )
 
-# The longest name for `batch --run` or `--batch-id`. The name goes into the ids that are computed for the file's rows,
+# The longest --batch-id. It goes into the ids that are computed for the file's rows,
 # whose 128 bytes must also fit "batch", 32 hex digits and a row number.
-RUN_BYTES_MAX: Final = 60
+BATCH_ID_BYTES_MAX: Final = 60
 INDEX_MAX: Final = 2**64 - 1  # a log index is a u64 on the wire
 NO_BOUND: Final = "none"  # as a floor or a ceiling
 NO_EXPIRY: Final = "never"
@@ -110,12 +110,12 @@ def url_settings(text: str) -> dict[str, str]:
 
 
 def parse_run(text: str) -> str:
-    """Normalize a run name or batch id ("February 2026" to february-2026), so that a respelling does not pay again."""
+    """Normalize a batch id ("February 2026" to february-2026), so that a respelling does not pay again."""
     # Each run of spaces, underscores and hyphens becomes one hyphen.
     name = re.sub(r"[\s_-]+", "-", normalize("NFC", text).casefold()).strip("-")
-    if not re.fullmatch(r"[\w.-]+", name) or len(name.encode()) > RUN_BYTES_MAX:
-        allowed = f"up to {RUN_BYTES_MAX} bytes of letters, digits, points and hyphens"
-        raise ValueError(f"{text!r} is not a name for a run or a batch: use {allowed}, as in february-2026")
+    if not re.fullmatch(r"[\w.-]+", name) or len(name.encode()) > BATCH_ID_BYTES_MAX:
+        allowed = f"up to {BATCH_ID_BYTES_MAX} bytes of letters, digits, points and hyphens"
+        raise ValueError(f"{text!r} is not a batch id: use {allowed}, as in february-2026")
     return name
 
 

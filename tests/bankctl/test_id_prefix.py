@@ -49,7 +49,7 @@ def ids_after(server, index):
         "account close eve0",
         "currency add JPY --exponent 0",
         BATCH,
-        f"{BATCH} --run {'r' * (NAMES_BYTES_MAX - ID_PREFIX_BYTES_MAX)}",
+        f"{BATCH} --batch-id {'r' * (NAMES_BYTES_MAX - ID_PREFIX_BYTES_MAX)}",
     ],
 )
 def test_every_id_that_a_command_makes_begins_with_the_prefix(type_, server, line):
@@ -85,7 +85,7 @@ def test_file_that_was_sent_with_the_prefix_or_with_none_is_not_paid_again(type_
 
 
 def test_advice_to_send_a_file_again_names_the_prefix():
-    assert "again with --run may and the same id prefix:" in how_to_resume("may", "a")
+    assert "again with --batch-id may and the same id prefix:" in how_to_resume("may", "a")
 
 
 def test_context_saves_the_prefix_and_a_flag_wins_over_it(type_):
@@ -103,7 +103,7 @@ def test_context_saves_the_prefix_and_a_flag_wins_over_it(type_):
     [
         (f"transfer acct1 acct2 1 --id-prefix {LONGEST}p", "at most 64 bytes"),
         ("transfer acct1 acct2 1 --id-prefix 'a\tb'", "without control characters"),
-        (f"{BATCH} --id-prefix {LONGEST} --run {'r' * 12}", "together may have 75 bytes"),
+        (f"{BATCH} --id-prefix {LONGEST} --batch-id {'r' * 12}", "together may have 75 bytes"),
     ],
 )
 def test_prefix_that_makes_no_valid_id_is_refused_before_anything_is_sent(type_, server, line, words):

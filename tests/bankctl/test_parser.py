@@ -74,7 +74,6 @@ def understood(line, **environ):
                 "timezone": UTC,
                 "expect_total": (),
                 "batch_id": None,
-                "run": None,
                 "encoding": None,
                 "ignore": (),
                 "decimal_mark": None,
@@ -271,5 +270,9 @@ def test_wrong_url_is_a_usage_error(url):
         understood(f"balance a --endpoints {url}")
 
 
-def test_older_name_of_a_flag_means_the_same():
-    assert understood("batch f --keep-days --timezone UTC") == understood("batch f --keep-dates --timezone UTC")
+@pytest.mark.parametrize(
+    ("flag", "meant"), [("--keep-days", "batch --keep-dates"), ("--run may", "batch --batch-id with the same name")]
+)
+def test_unknown_flag_of_batch_names_the_right_one(flag, meant):
+    with pytest.raises(CommandFailed, match=f"unknown flag {flag.split()[0]}; did you mean {meant}"):
+        understood(f"batch f {flag}")

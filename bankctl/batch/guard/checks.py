@@ -50,7 +50,6 @@ class BatchOptions:
 
     rows: int | None  # --expect-rows
     totals: Sequence[str]  # the values of --expect-total as typed, such as "3900.00" or "1630 JPY"
-    run: str | None  # of --run or --batch-id
     batch_id: str | None
     refuses_lookalikes: bool
     allows_lookalikes: bool
@@ -117,7 +116,7 @@ def check(context: CommandContext, plan: Plan, options: BatchOptions, index: int
     unchecked = describe_unchecked(plan, lookalikes, recent, was_thorough=is_strict)
     warnings = [*filter(None, [describe(lookalikes, earlier), unchecked])]
     details = [*describe_rows(lookalikes, refunded)] if context.printer.verbose else []
-    failed = None if options.allows_lookalikes else refuse_paid_file(lookalikes, earlier, options.run)
+    failed = None if options.allows_lookalikes else refuse_paid_file(lookalikes, earlier, batch_id)
     if failed is None and is_strict and warnings:
         why = "some rows look like recent payments" if lookalikes.rows else "the check for look-alikes is incomplete"
         state = "is still paid" if refunded else "was paid"
@@ -231,7 +230,7 @@ def describe_unchecked(plan: Plan, lookalikes: Lookalikes, recent: Recent, *, wa
     )
 
 
-def refuse_paid_file(lookalikes: Lookalikes, earlier: Sequence[Transfer], run: str | None) -> CommandFailed | None:
+def refuse_paid_file(lookalikes: Lookalikes, earlier: Sequence[Transfer], batch_id: str | None) -> CommandFailed | None:
     """Return the refusal for a file that was plainly paid before, or None. Raises BankError.
 
     That is so if a row's id is only another spelling of its twin's id, or if the file repeats a whole earlier file.
@@ -240,7 +239,7 @@ def refuse_paid_file(lookalikes: Lookalikes, earlier: Sequence[Transfer], run: s
         row, twin = pair
         why = f"the id {row.row_id} in line {row.payment.line} was written {twin.tx_id} then"
         advice = "to continue it, write its ids as they were; for a correction, send only the unpaid rows"
-    elif pair := lookalikes.find_repeated_file(run):
+    elif pair := lookalikes.find_repeated_file(batch_id):
         row, twin = pair
         why = f"it repeats all payments of an earlier file, and line {row.payment.line} has the value date of {twin.tx_id}"  # noqa: E501
         if day_of(twin) != row.payment.value_date:

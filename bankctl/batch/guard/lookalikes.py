@@ -5,7 +5,7 @@ sending them again moves no money. So an interrupted file can be sent again.
 
 A computed id has this form:
 
-    [PREFIX]batch-[RUN-]DIGEST-NUMBER[#LEG]        for example: batch-november-3f9c...e1-17#2
+    [PREFIX]batch-[BATCH_ID-]DIGEST-NUMBER[#LEG]   for example: batch-november-3f9c...e1-17#2
 
 DIGEST is a hash of all payments of the file, so everything before NUMBER identifies the file. A payment without a
 computed id does not show its file. Such payments are taken for one file if they share a log entry.
@@ -43,7 +43,7 @@ SPELLINGS_MAX: Final = 4  # the most spellings that `id_spellings` returns for a
 
 # A computed id, in the form that the module docstring shows. The group `file` is everything before -NUMBER.
 _COMPUTED: Final = re.compile(
-    rf"(?P<file>(?P<prefix>.*?)batch-(?:(?P<run>.+)-)?(?P<digest>[0-9a-f]{{{HASH_DIGITS}}}))-[0-9]+(?:#[0-9]+)?"
+    rf"(?P<file>(?P<prefix>.*?)batch-(?:(?P<batch_id>.+)-)?(?P<digest>[0-9a-f]{{{HASH_DIGITS}}}))-[0-9]+(?:#[0-9]+)?"
 )
 # An id that is a number as a spreadsheet may format it: '101, 1,001, 101.0 or 1.01E+2. An apostrophe and a plus sign
 # may come first. Group 1 is the number: digits with or without commas, optional decimals, and an optional exponent.
@@ -121,11 +121,11 @@ class Lookalikes:
                 break
         return None
 
-    def find_repeated_file(self, run: str | None) -> tuple[Lookalike, Transfer] | None:
+    def find_repeated_file(self, batch_id: str | None) -> tuple[Lookalike, Transfer] | None:
         """Return a row and its twin if this file repeats an earlier file, and otherwise None.
 
         1. Find the candidates: the earlier files that have the twin of a row without an id, with that row's value date.
-           With `run`, only files that were sent under that run name count.
+           With `batch_id`, only files that were sent under it count.
         2. Return None if a part of this file is recorded already, so that an interrupted batch can always be finished.
         3. Take the first candidate whose payments are all in this file.
 
@@ -139,19 +139,19 @@ class Lookalikes:
         candidate_files: dict[str | int, tuple[Lookalike, Transfer]] = {}
         for twin in self.payments:
             row = dated_rows.get((key_of(twin), day_of(twin)))
-            if row and not row.payment.tx_id and (run is None or run_of(twin) == run):
+            if row and not row.payment.tx_id and (batch_id is None or batch_id_of(twin) == batch_id):
                 candidate_files.setdefault(file_of(twin), (row, twin))
         if not candidate_files or self._was_started():
             return None
         return next((row_and_twin for file, row_and_twin in candidate_files.items() if self._repeats(file)), None)
 
-    def find_other_use(self, run: str, id_prefix: str) -> tuple[Transfer, str] | None:
-        """Return a payment that shows a conflicting use of the batch name, and its id prefix. Raises BankError.
+    def find_other_use(self, batch_id: str, id_prefix: str) -> tuple[Transfer, str] | None:
+        """Return a payment that shows a conflicting use of the batch id, and its id prefix. Raises BankError.
 
-        The batch name is `run`. There are two conflicts:
-        - Other payments were sent under this name and the same id prefix. Only their computed ids reveal that, because
-          `--run` records the name nowhere else.
-        - The same payments were sent under this name and another id prefix, and would now be paid twice.
+        There are two conflicts:
+        - Other payments were sent under this batch id and the same id prefix. If the batch has no marker (see
+          batch_id.py), only their computed ids reveal that.
+        - The same payments were sent under this batch id and another id prefix, and would now be paid twice.
 
         A file that was already begun under its present ids has no conflict.
         """
@@ -161,7 +161,7 @@ class Lookalikes:
             if (other.source, other.target) not in account_pairs:
                 continue
             other_id = _COMPUTED.fullmatch(other.tx_id)
-            if other_id and other_id["run"] == run:
+            if other_id and other_id["batch_id"] == batch_id:
                 is_same_list = own_id is not None and own_id["digest"] == other_id["digest"]
                 if is_same_list or other_id["prefix"] == id_prefix:
                     return None if self._was_started() else (other, other_id["prefix"])
@@ -244,10 +244,10 @@ def file_of(payment: Transfer) -> str | int:
     return computed["file"] if computed else payment.index
 
 
-def run_of(payment: Transfer) -> str | None:
-    """Return the RUN part of a payment's computed id (its --run or --batch-id), or None if it has none."""
+def batch_id_of(payment: Transfer) -> str | None:
+    """Return the batch id in a payment's computed id, or None if it has none."""
     computed = _COMPUTED.fullmatch(payment.tx_id)
-    return computed["run"] if computed else None
+    return computed["batch_id"] if computed else None
 
 
 def possible_roundings(tx_ids: Sequence[str]) -> list[bool]:

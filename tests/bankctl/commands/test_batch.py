@@ -142,8 +142,7 @@ def test_the_same_file_again_says_of_each_row_what_became_of_it_and_when(ask):
     assert ask("balance acct2 -o json").json["balance"] == "400"
 
 
-@pytest.mark.parametrize("flag", ["--batch-id", "--run"])
-def test_a_file_of_which_every_row_was_refused_is_paid_under_a_new_name(ask, server, flag):
+def test_a_file_of_which_every_row_was_refused_is_paid_under_a_new_name(ask):
     file = b"from,to,amount\nacct2,acct1,2.00\nacct2,acct1,3.00\n"
     ask("batch - --format csv", stdin=file)
     ask("transfer acct1 acct2 6.00")
@@ -152,7 +151,7 @@ def test_a_file_of_which_every_row_was_refused_is_paid_under_a_new_name(ask, ser
         "note: no row was paid, and refused rows stay refused (to try again, unless they were paid since, "
         "send the unpaid rows alone under a new --batch-id)",
     ]
-    assert ask(f"batch - --format csv {flag} again", stdin=file).exit is Exit.OK
+    assert ask("batch - --format csv --batch-id again", stdin=file).exit is Exit.OK
     assert ask("balance acct2 -o json").json["balance"] == "100"
 
 
@@ -175,8 +174,8 @@ def test_nothing_is_said_about_paying_again_unless_every_row_was_paid_before(ask
 
 def test_a_run_that_was_cut_short_continues_under_its_name(ask, server):
     server.script(Refuse(Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", "not allowed")))
-    ran = ask("batch - --format csv --run February", stdin=b"from,to,amount\nacct1,acct2,2.00\n")
-    assert "(send the same file again with --run february: no row takes effect twice)" in ran.err
+    ran = ask("batch - --format csv --batch-id February", stdin=b"from,to,amount\nacct1,acct2,2.00\n")
+    assert "(send the same file again with --batch-id february: no row takes effect twice)" in ran.err
 
 
 def test_programs_learn_which_rows_moved_nothing_now(ask):
@@ -185,18 +184,11 @@ def test_programs_learn_which_rows_moved_nothing_now(ask):
     assert again == [{**row, "repeated": True} for row in first]
 
 
-def test_a_named_run_pays_a_file_without_ids_again_and_once_for_each_name(ask):
+def test_a_batch_id_pays_a_file_without_ids_again_and_once_for_each_name(ask):
     file = b"from,to,amount\nacct1,acct2,2.00\n"
-    for run in ("", " --run february", " --run February", " --run march"):
-        assert ask(f"batch - --format csv{run}", stdin=file).exit is Exit.OK
+    for flag in ("", " --batch-id february", " --batch-id February", " --batch-id march"):
+        assert ask(f"batch - --format csv{flag}", stdin=file).exit is Exit.OK
     assert ask("balance acct2 -o json").json["balance"] == "600"
-
-
-def test_a_named_run_is_refused_where_every_row_has_an_id(ask):
-    ran = ask("batch - --format csv --run february", stdin=b"from,to,amount,tx_id\nacct1,acct2,2.00,t1\n")
-    assert ran.exit is Exit.USAGE
-    assert "every row of - has an id" in ran.err
-    assert "is not a name for a run" in ask("batch - --format csv --run=?", stdin=GOOD).err
 
 
 def test_nothing_is_sent_when_one_row_is_bad(ask, server):
@@ -313,7 +305,7 @@ def test_a_cluster_that_says_no_is_not_asked_for_the_rest(ask, server):
 def test_progress_is_shown_on_a_terminal_only(ask):
     on_terminal = ask("batch - --format csv", stdin=GOOD, terminal=True)
     assert "\r\x1b[K[" in on_terminal.err
-    assert ask("batch - --format csv -q --run again", stdin=GOOD, terminal=True).err == ""
+    assert ask("batch - --format csv -q", stdin=many_rows(1), terminal=True).err == ""
     assert "\r" not in ask("batch - --format csv", stdin=GOOD).err
 
 
@@ -407,4 +399,4 @@ def test_a_memo_column_that_was_ignored_before_is_ignored_again(ask, server):
     assert ran.exit is Exit.USAGE
     assert "this file was sent before without its memos" in ran.err
     assert ask("balance acct2 -o json").json["balance"] == "200"
-    assert "2 committed" in ask("batch - --format csv --run again", stdin=WITH_MEMOS).err
+    assert "2 committed" in ask("batch - --format csv --batch-id again", stdin=WITH_MEMOS).err

@@ -141,7 +141,7 @@ def test_lookalikes_are_a_warning_that_nothing_hides(send, bank):
     assert "line 2 looks like early of " in send(PLAIN, "--dry-run -v").err
     assert send(PLAIN, "--dry-run -o json").error == {"warning": warning}
     assert send(PLAIN, "--refuse-lookalikes -o json").error["reason"] == "LOOKALIKES"
-    assert send(PLAIN, "--refuse-lookalikes --run new").exit is Exit.USAGE
+    assert send(PLAIN, "--refuse-lookalikes --batch-id new").exit is Exit.USAGE
     ran = send(PLAIN, "-q")
     assert (ran.exit, ran.err) == (Exit.OK, f"warning: {warning}\n")
 
@@ -216,7 +216,7 @@ def test_long_ids_that_count_on_are_not_taken_for_rounded_ones(send, ids, is_ref
     [
         (("11-30", "11-27"), (20, 19), "", True),
         (("11-30", "11-30", "11-30"), (20, 19, 18), "", True),
-        (("11-30", "11-27"), (20, 19), "--run again", False),
+        (("11-30", "11-27"), (20, 19), "--batch-id again", False),
         (("11-30", "11-27"), (20, 19), "--allow-lookalikes", False),
         (("12-30", "12-30"), (20, 19), "", False),
         (("11-30", "11-30"), (20, 1), "", False),
@@ -233,10 +233,10 @@ def test_file_that_repeats_an_earlier_one_on_its_value_date_is_refused(
     assert paid(bank) == 78_00 + (0 if is_refused else sum(amounts) * 100)
 
 
-def test_name_of_a_run_helps_only_once_and_must_not_be_forgotten(send):
-    send(dated("11-30", "11-30"), "--run nov-1 --id-prefix a-")
+def test_batch_id_helps_only_once_and_must_not_be_forgotten(send):
+    send(dated("11-30", "11-30"), "--batch-id nov-1 --id-prefix a-")
     assert "PAID_BEFORE" in send(dated("11-30", "11-30")).err
-    assert "PAID_BEFORE" in send(dated("11-30", "11-30", "11-30"), "--run nov-1").err
+    assert "PAID_BEFORE" in send(dated("11-30", "11-30", "11-30"), "--batch-id nov-1").err
 
 
 def test_file_that_has_lost_its_ids_is_refused_but_not_for_a_single_transfer(send, bank):

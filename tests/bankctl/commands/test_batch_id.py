@@ -289,30 +289,55 @@ def test_paid_row_with_a_value_date_is_corrected_as_the_manual_says(ask, send, b
     assert got(bank) == [180_00, 0, 35_00]
 
 
-# --run
+# Rows that are on record under a batch id without a marker. Their ids are stored data, and must never change.
+
+LIST_IDS = "batch-nov-3116f125fdcfba27320eb488d8cd30c4"
+WITH_TYPO, WITH_TYPO_IDS = f"{LIST}club,nobody,1.00\n", "batch-nov-168aa4cdc922ea68e3194bc4557dc120"
+OTHER_LIST, OTHER_IDS = (
+    "from,to,amount\nclub,coach,1.00\nclub,hall,2.00\n",
+    "batch-nov-8c81cc3200a43d81e7dea3604f86eca9",
+)
 
 
-@pytest.mark.usefixtures("two_by_two")
-def test_batch_id_continues_a_run_and_never_invites_a_correction_of_it(send, bank, server):
-    file = f"{LIST}club,nobody,1.00\n"
-    at_write(server, 2, lambda: server.script(STOP))
-    send(file, "--run nov")
-    for _before_and_after_the_record in range(2):
+def pay_first_row(bank, ids, amount=180_00):
+    bank.transfer("club", "coach", amount, tx_id=f"{ids}-1")
+
+
+def test_file_without_a_marker_goes_on_and_is_never_offered_a_correction(send, bank):
+    pay_first_row(bank, WITH_TYPO_IDS)
+    for _before_and_after_the_marker in range(2):
         ran = send(LIST)
         assert (ran.exit, "BATCH_ID_USED" in ran.err) == (Exit.ID_CONFLICT, True)
-        assert (send(file).exit, got(bank)) == (Exit.REFUSED, ONCE)
+        assert (send(WITH_TYPO).exit, got(bank)) == (Exit.REFUSED, ONCE)
 
 
-def test_run_with_its_legs_in_another_order_is_not_offered_a_correction(send, bank):
-    send(TOGETHER.rpartition("\n,club")[0], "--run nov")
+def test_paid_file_without_a_marker_is_not_paid_again_a_year_later(send, bank, server):
+    server.bank.clock_ns -= 365 * DAY_NS
+    for number, (payee, amount) in enumerate(zip(PAYEES, ONCE, strict=True), 1):
+        bank.transfer("club", payee, amount, tx_id=f"{LIST_IDS}-{number}")
+    server.bank.clock_ns += 365 * DAY_NS
+    assert ("3 rows: 3 already paid" in send(LIST).err, got(bank)) == (True, ONCE)
+
+
+def test_transaction_without_a_marker_is_not_offered_a_correction_of_its_order(send, bank):
+    paid = [legs.transfer("club", "coach", 180_00), legs.transfer("club", "hall", 420_00)]
+    bank.submit(paid, tx_id="batch-nov-ea693e5b26407515124b2a0d7be79779-1")
     ran = send("transaction,from,to,amount\na,club,hall,420.00\na,club,coach,180.00\n")
     assert (ran.exit, "correct the file" in ran.err, got(bank)) == (Exit.ID_CONFLICT, False, [180_00, 420_00, 0])
 
 
-def test_two_files_of_one_run_do_not_block_each_other(send, bank):
-    send(LIST, "--run nov")
-    assert send("from,to,amount\nclub,coach,1.00\n", "--run nov").exit is Exit.OK
-    assert (send(LIST).exit, got(bank)) == (Exit.OK, [181_00, 420_00, 35_00])
+def test_two_files_that_share_a_batch_id_without_a_marker_both_go_on_and_no_third_one_does(send, bank):
+    pay_first_row(bank, LIST_IDS)
+    pay_first_row(bank, OTHER_IDS, 1_00)
+    assert [send(file).exit for file in (LIST, OTHER_LIST, LIST, OTHER_LIST)] == [Exit.OK] * 4
+    assert send(OTHER_LIST.replace("2.00", "3.00")).exit is Exit.ID_CONFLICT
+    assert got(bank) == [181_00, 422_00, 35_00]
+
+
+def test_edited_file_without_a_marker_is_refused_under_its_own_id_prefix(send, bank):
+    pay_first_row(bank, f"a-{LIST_IDS}")
+    ran = send(LIST.replace("35.00", "53.00"), "--batch-id nov --id-prefix a-")
+    assert ("with another list of payments" in ran.err, got(bank)) == (True, [180_00, 0, 0])
 
 
 # Names
@@ -326,7 +351,7 @@ def test_two_files_of_one_run_do_not_block_each_other(send, bank):
         ("--batch-id 'a#1'", "letters, digits, points and hyphens"),
         (f"--batch-id {'é' * 31}", "up to 60 bytes"),
         (f"--batch-id {'n' * 12} --id-prefix {'p' * 64}", "the id prefix and --batch-id together may have 75 bytes"),
-        ("--batch-id nov --run nov", "leave --run out"),
+        ("--run nov", "did you mean batch --batch-id with the same name?"),
     ],
 )
 def test_bad_name_is_refused(send, bank, flags, said):
@@ -363,12 +388,6 @@ def test_caller_with_its_own_id_prefix_pays_another_list_under_the_same_name(sen
     send(LIST, f"--batch-id nov {first}")
     ran = send("from,to,amount\nclub,coach,3.33\n", "--batch-id nov --id-prefix b-")
     assert (ran.exit, got(bank)) == (Exit.OK, [183_33, 420_00, 35_00])
-
-
-def test_edited_run_is_refused_under_its_own_id_prefix(send, bank):
-    send(LIST, "--run nov --id-prefix a-")
-    ran = send(LIST.replace("35.00", "53.00"), "--batch-id nov --id-prefix a-")
-    assert ("with another list of payments" in ran.err, got(bank)) == (True, ONCE)
 
 
 def test_yen_are_one_list_in_csv_and_json(send, bank):

@@ -165,13 +165,12 @@ def test_warning_of_duplicates_advises_no_edit_of_the_file_that_it_lets_through(
     assert (PAYS_AGAIN in said, "only the unpaid" in said) == (True, False)
 
 
-@pytest.mark.parametrize("flags", ["", "--run a"])
-def test_refusal_of_a_repeated_file_advises_no_edit_that_gets_it_past_the_check(bank, send, flags):
-    send(ISO_DATED, flags)
+def test_refusal_of_a_repeated_file_advises_no_edit_that_gets_it_past_the_check(bank, send):
+    send(ISO_DATED)
     refund(bank)
     longer = f"{ISO_DATED}club,cem,1.00,2023-11-03\n"
-    said = send(longer, flags).err
-    send(without_ann(longer) if "leave" in said else longer, flags)
+    said = send(longer).err
+    send(without_ann(longer) if "leave" in said else longer)
     assert received(bank) == LEFT
     assert f"nothing is owed for a wholly refunded row {SETTLED}" in said
 

@@ -54,7 +54,11 @@ def test_the_warning_counts_each_batch_before_money_moves_and_its_advice_keeps_t
     ("first", "second", "shares"),
     [
         ("", "", rf"3 in batch-{HASH} from \S+, 1 in batch-{HASH} from"),
-        ("--run nov", "--run nov", rf"3 in batch-nov-{HASH} from \S+, 1 in batch-nov-{HASH} from"),
+        (
+            "--batch-id nov",
+            "--batch-id nov --id-prefix x:",
+            rf"3 in batch-nov-{HASH} from \S+, 1 in x:batch-nov-{HASH} from",
+        ),
         ("--batch-id a --id-prefix x:", "--batch-id batch-2.b --id-prefix x:", r"3 in a from \S+, 1 in batch-2.b from"),
     ],
 )
