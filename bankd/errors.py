@@ -48,6 +48,7 @@ from bankd.node_errors import (
 from bankd.node_errors import MustJoin as MustJoin
 from bankd.node_errors import MustRefill as MustRefill
 from bankd.node_errors import MustRestart as MustRestart
+from bankd.types import Reason
 from bankd.values.json_result import Json, json_result
 from bankd.values.velocity_limits import Limit, LimitUse
 
@@ -104,7 +105,7 @@ class Refusal:
     """
 
     code: Code
-    reason: str
+    reason: str = attrs.field(converter=str)  # A plain string can be pickled for a process of any release.
     message: str
     retryable: bool = False
     metadata: Mapping[str, str] = attrs.field(factory=dict)
@@ -189,8 +190,9 @@ def _limit_use(metadata: Mapping[str, str]) -> LimitUse | None:
 class BankError(Error):
     """A call of a client failed. The message is for people.
 
-    Programs use the class, the gRPC `code`, and the `reason`, such as "INSUFFICIENT_FUNDS". `retryable` says whether
-    the same request may be sent again, with the same id. `metadata` has the ids and amounts concerned, as strings.
+    Programs use the class, the gRPC `code`, and the `reason`, such as `Reason.INSUFFICIENT_FUNDS`. `retryable` says
+    whether the same request may be sent again, with the same id. `metadata` has the ids and amounts concerned, as
+    strings.
 
     `args` has the message, and then a dict with the other fields. Both are plain JSON, and `type(error)(*error.args)`
     makes the error again. That is how task queues such as Celery carry an error to another process. The error keeps
@@ -216,8 +218,8 @@ class BankError(Error):
         return self.refusal.code
 
     @property
-    def reason(self) -> str:
-        return self.refusal.reason
+    def reason(self) -> Reason:
+        return Reason(self.refusal.reason)
 
     @property
     def retryable(self) -> bool:
@@ -231,7 +233,7 @@ class BankError(Error):
         """Return the error ready for JSON, in the shape of `bankctl -o json`."""
         return {
             "code": self.code.name,
-            "reason": self.reason,
+            "reason": self.refusal.reason,
             "message": str(self),
             "retryable": self.retryable,
             "metadata": dict(self.metadata),

@@ -4,9 +4,9 @@ Ids are plain strings and ints at run time (NewType), so the hot path pays nothi
 This module imports no higher layer. Codes such as K5 name rules in docs/reference/rules.md.
 """
 
-from collections.abc import Callable
-from enum import IntEnum, StrEnum, unique
-from typing import Final, NewType
+from collections.abc import Callable, Mapping
+from enum import IntEnum, StrEnum, auto, unique
+from typing import Any, Final, NewType, Self
 
 import attrs
 
@@ -87,58 +87,186 @@ class TransferStatus(IntEnum):
     COMMITTED_INVALID_REVERSAL = 5
 
 
+def _new_reason(cls: type["Reason"], name: str, number: int = 0) -> "Reason":
+    reason = str.__new__(cls, name)
+    reason._name_ = reason._value_ = name
+    reason.number = number
+    return reason
+
+
 @unique
-class Reason(IntEnum):
-    """What the ledger decided about a row, and why. Rows store these numbers, so they are never reused.
+class Reason(StrEnum):
+    """What the ledger decided about a write, or why a call has failed. Results and errors have the same members.
 
-    Compare a member with `is`, and use its `name` in logs. A member also equals its name, so `==` works with the
-    `reason` of an error, which is a string. But a member and its name hash differently. So use `name` for a lookup in a
-    set or a dict of strings.
+    A member is a string that equals its name, so `Reason.ACCOUNT_FROZEN` and "ACCOUNT_FROZEN" are interchangeable, also
+    in a set or a dict.
 
-    The first five values equal the statuses of the gRPC API bank.v1. That enum cannot grow, because released clients
-    fail on unknown values. So a response carries the closest `status`, and also the name of the reason.
+    The enum is open. An error may have a reason that is not listed, such as a detail of an invalid request, or one that
+    a newer node has sent. That is a `Reason` too. Compare it with a string.
     """
 
-    OK = 1
-    INSUFFICIENT_FUNDS = 2  # the source would fall below its floor
-    INVALID_ACCOUNT = 3  # an account does not exist
-    LIMIT_EXCEEDED = 4  # a balance would overflow 64 bits
-    INVALID_REVERSAL = 5
-    ACCOUNT_CLOSED = 6
-    CURRENCY_MISMATCH = 7
-    ACCOUNT_FROZEN = 8  # the account's state forbids this debit or credit
-    CEILING_EXCEEDED = 9
-    OTHER_LEG_REFUSED = 10
-    CHECK_FAILED = 11
-    ACCOUNT_EXISTS = 12
-    ACCOUNT_NOT_EMPTY = 13  # the account has money or an open hold, so it cannot be closed
-    TOO_MANY_LABELS = 14
-    UNKNOWN_CURRENCY = 15
-    CURRENCY_EXISTS = 16  # the code exists with another exponent, or the default currency has another code
-    TOO_MANY_CURRENCIES = 17
-    HOLD_NOT_OPEN = 18  # the hold has ended, is due, was never placed, or has other accounts
-    HOLD_EXCEEDED = 19  # the hold has less left than the amount
-    TOO_MANY_HOLDS = 20
-    TOO_MANY_HOLD_PARTS = 21
-    VELOCITY_EXCEEDED = 22
-    PERIOD_CLOSED = 23  # the value date is in a closed period
-    PERIOD_NOT_OVER = 24  # the day that was to be closed has not ended in every time zone
-    ACCOUNT_EXPIRED = 25  # the `spend_until` of the source has come
-    TOO_MANY_HOLD_EXTENSIONS = 26
+    number: int  # what a row of the history stores for this reason, or 0 if the ledger never records it
 
-    # These two are slower than the comparisons of int. So loops over rows use `is`, or compare plain ints.
-    def __eq__(self, other: object) -> bool:
-        return self._name_ == other if isinstance(other, str) else int.__eq__(self, other)
+    def __new__(cls, name: str, number: int = 0) -> "Reason":
+        return _new_reason(cls, name, number)
 
-    def __ne__(self, other: object) -> bool:
-        return self._name_ != other if isinstance(other, str) else int.__ne__(self, other)
+    @staticmethod
+    def _generate_next_value_(name: str, *_unused: Any) -> str:
+        return name
 
-    __hash__ = int.__hash__
+    @classmethod
+    def _missing_(cls, value: object) -> "Reason | None":
+        """Let `Reason(8)` find the reason that a row stores as 8, and `Reason("NEW")` stand for an unlisted one."""
+        if isinstance(value, int):
+            return RECORDED_REASONS.get(value)
+        return _new_reason(cls, value) if isinstance(value, str) else None
+
+    def __reduce_ex__(self, _protocol: object) -> tuple[type[Self], tuple[str]]:
+        return type(self), (self._value_,)  # Some versions of Python pickle a member by its attribute of the class.
+
+    # The ledger's decisions. A number is never reused, and the first five are also those of `TransferStatus`.
+
+    OK = "OK", 1
+    INSUFFICIENT_FUNDS = "INSUFFICIENT_FUNDS", 2  # the source would fall below its floor
+    INVALID_ACCOUNT = "INVALID_ACCOUNT", 3  # an account does not exist
+    LIMIT_EXCEEDED = "LIMIT_EXCEEDED", 4  # a balance would overflow 64 bits
+    INVALID_REVERSAL = "INVALID_REVERSAL", 5
+    ACCOUNT_CLOSED = "ACCOUNT_CLOSED", 6
+    CURRENCY_MISMATCH = "CURRENCY_MISMATCH", 7
+    ACCOUNT_FROZEN = "ACCOUNT_FROZEN", 8  # the account's state forbids this debit or credit
+    CEILING_EXCEEDED = "CEILING_EXCEEDED", 9
+    OTHER_LEG_REFUSED = "OTHER_LEG_REFUSED", 10
+    CHECK_FAILED = "CHECK_FAILED", 11
+    ACCOUNT_EXISTS = "ACCOUNT_EXISTS", 12
+    ACCOUNT_NOT_EMPTY = "ACCOUNT_NOT_EMPTY", 13  # the account has money or an open hold, so it cannot be closed
+    TOO_MANY_LABELS = "TOO_MANY_LABELS", 14
+    UNKNOWN_CURRENCY = "UNKNOWN_CURRENCY", 15
+    CURRENCY_EXISTS = (
+        "CURRENCY_EXISTS",
+        16,
+    )  # the code exists with another exponent, or the default currency has another code
+    TOO_MANY_CURRENCIES = "TOO_MANY_CURRENCIES", 17
+    HOLD_NOT_OPEN = "HOLD_NOT_OPEN", 18  # the hold has ended, is due, was never placed, or has other accounts
+    HOLD_EXCEEDED = "HOLD_EXCEEDED", 19  # the hold has less left than the amount
+    TOO_MANY_HOLDS = "TOO_MANY_HOLDS", 20
+    TOO_MANY_HOLD_PARTS = "TOO_MANY_HOLD_PARTS", 21
+    VELOCITY_EXCEEDED = "VELOCITY_EXCEEDED", 22
+    PERIOD_CLOSED = "PERIOD_CLOSED", 23  # the value date is in a closed period
+    PERIOD_NOT_OVER = "PERIOD_NOT_OVER", 24  # the day that was to be closed has not ended in every time zone
+    ACCOUNT_EXPIRED = "ACCOUNT_EXPIRED", 25  # the `spend_until` of the source has come
+    TOO_MANY_HOLD_EXTENSIONS = "TOO_MANY_HOLD_EXTENSIONS", 26
+
+    # A call was refused, or has failed. The ledger records none of these.
+
+    ACCOUNT_NOT_FOUND = auto()
+    CANCELLED = auto()
+    CLUSTER_VERSION_TOO_LOW = auto()
+    CURRENCY_NOT_PAID = auto()
+    DEADLINE_EXCEEDED = auto()
+    HISTORY_DAMAGED = auto()
+    HOLD_NOT_FOUND = auto()
+    ID_CONFLICT = auto()
+    INTERNAL = auto()
+    INVALID_ARGUMENT = auto()
+    NOT_APPLIED = auto()
+    NOT_A_PAYER = auto()
+    NOT_A_TRANSACTION = auto()
+    NOT_A_TRANSFER = auto()
+    NOT_SENT = auto()
+    NO_ACCOUNTS = auto()
+    NO_ENDPOINT = auto()
+    NO_HOST = auto()
+    NO_LEADER = auto()
+    NO_SOURCES = auto()
+    OUTCOME_UNKNOWN = auto()
+    OVERLOADED = auto()
+    PAGE_TOKEN_INVALID = auto()
+    PART_NOT_SEPARABLE = auto()
+    PART_OF_PAYMENT = auto()
+    PERMISSION_DENIED = auto()
+    POSITION_UNKNOWN = auto()
+    PRICE_UNCLEAR = auto()
+    PROGRAM_TOO_OLD = auto()
+    QUARANTINED = auto()
+    RATE_LIMITED = auto()
+    REQUEST_TOO_LARGE = auto()
+    RIGHTS_CHANGED = auto()
+    SELECTION_TOO_LARGE = auto()
+    SEVERAL_CURRENCIES = auto()
+    SEVERAL_TARGETS = auto()
+    SIGNS_UNCLEAR = auto()
+    STATEMENT_TOO_LONG = auto()
+    TIME_NOT_NANOSECONDS = auto()
+    TLS_FAILED = auto()
+    TLS_REQUIRED = auto()
+    TOKEN_UNUSABLE = auto()
+    TOOK_TOO_LONG = auto()
+    TOO_MANY_CONNECTIONS = auto()
+    TOO_OLD = auto()
+    TRANSFER_NOT_FOUND = auto()
+    UNAUTHENTICATED = auto()
+    WRONG_CLUSTER = auto()
+
+    # The calls of operators
+
+    CHANGE_IN_PROGRESS = auto()
+    CHANGE_UNDER_WAY = auto()
+    FOLDER_WAITS_FOR_BACKUP = auto()
+    LEADERSHIP_NOT_MOVED = auto()
+    MEMBER_NOT_CONNECTED = auto()
+    NODE_NOT_SEEN = auto()
+    QUORUM_WOULD_BE_LOST = auto()
+    SNAPSHOT_NOT_FOUND = auto()
+
+    # The outbox, and payments between clusters
+
+    BANK_BEHIND = auto()
+    DATABASE_FAILED = auto()
+    DISMISSED = auto()
+    ENTRY_TOO_NEW = auto()
+    HANDLER_UNKNOWN = auto()
+    HOLD_CHANGED = auto()
+    HOLD_DUE = auto()
+    IN_QUESTION = auto()
+    NOT_RECORDED = auto()
+    NO_CLUSTER = auto()
+    OTHER_OUTBOX = auto()
+    RESEND_DIFFERS = auto()
+
+    # Each `NodeError`
+
+    ADDRESS_UNUSABLE = auto()
+    ARCHIVE_DAMAGED = auto()
+    ARCHIVE_FOREIGN = auto()
+    ARCHIVE_FORKED = auto()
+    ARCHIVE_UNREACHABLE = auto()
+    ARCHIVE_UNUSABLE = auto()
+    BACKUP_BEHIND = auto()
+    BANK_REPLACED = auto()
+    CANNOT_EMBED = auto()
+    CERTIFICATE_UNUSABLE = auto()
+    CONFIG_INVALID = auto()
+    DATA_DIR_FOREIGN = auto()
+    DATA_DIR_LOCKED = auto()
+    DATA_DIR_UNUSABLE = auto()
+    DISK_FAILED = auto()
+    DISK_FULL = auto()
+    ENTRY_VERSION_UNKNOWN = auto()
+    FILE_UNUSABLE = auto()
+    JOIN_REFUSED = auto()
+    LOG_DAMAGED = auto()
+    MOMENT_NOT_FOUND = auto()
+    NODE_COPIED = auto()
+    NODE_FAILED = auto()
+    NO_BACKUP = auto()
+    OUT_OF_MEMORY = auto()
+    REMOVED = auto()
 
     @property
     def status(self) -> TransferStatus:
-        if self <= Reason.INVALID_REVERSAL:
-            return TransferStatus(self._value_)
+        """The closest status of the gRPC API, whose enum cannot grow. It is UNKNOWN unless the ledger has decided."""
+        if self.number <= Reason.INVALID_REVERSAL.number:
+            return TransferStatus(self.number)
         if self is Reason.ACCOUNT_CLOSED or self is Reason.CURRENCY_MISMATCH:
             return TransferStatus.COMMITTED_INVALID_ACCOUNT
         return TransferStatus.COMMITTED_LIMIT_EXCEEDED
@@ -146,7 +274,10 @@ class Reason(IntEnum):
     @property
     def beyond_status(self) -> "Reason | None":
         """This reason, or None if `status` already expresses it exactly."""
-        return self if self > Reason.INVALID_REVERSAL else None
+        return None if 0 < self.number <= Reason.INVALID_REVERSAL.number else self
+
+
+RECORDED_REASONS: Final[Mapping[int, Reason]] = {reason.number: reason for reason in Reason if reason.number}
 
 
 @unique

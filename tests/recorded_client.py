@@ -226,7 +226,7 @@ def _moved(rows):
             decided[number] = LogIndex(row.index)
             if row.available is not None:
                 available[number] = row.available
-            if row.reason != row.status:
+            if row.reason.number != row.status:
                 reasons[number] = row.reason
     return Moved(bytes(statuses), decided, available, differs, reasons)
 

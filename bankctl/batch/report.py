@@ -139,7 +139,7 @@ def refusal_of(transfer: Transfer, missing: tuple[str, ...], result: Result, cau
     # INVALID_REVERSAL, that wording names no cause other than missing accounts. The legs of a transaction, and
     # transfers with another reason, get the full cause.
     why = f"{','.join(missing)} did not exist" if missing else ""
-    if transfer.leg or reason > Reason.INVALID_REVERSAL:
+    if transfer.leg or reason.beyond_status:
         why = cause(transfer, missing)
     return f"{refused_words(reason)} ({why})" if why else refused_words(reason)
 

@@ -13,7 +13,7 @@ import sys
 import traceback
 from collections.abc import Sequence
 from contextlib import nullcontext
-from typing import ClassVar, Final
+from typing import Final
 
 from bankd import __version__
 from bankd.base.system.file_errors import explain
@@ -27,6 +27,7 @@ from bankd.cli.commands.services import HEALTHCHECK, UNIT
 from bankd.cli.commands.web import WEB
 from bankd.errors import ConfigInvalid, Exit, FileUnusable, NodeError, OutOfMemory
 from bankd.simulator.campaign import command as simulator
+from bankd.types import Reason
 
 # These errors come from the system. Other errors that name no file, such as EBADF and EINVAL, are our own bugs.
 SYSTEM_ERRNOS: Final = frozenset(
@@ -38,7 +39,7 @@ SYSTEM_ERRNOS: Final = frozenset(
 class SystemRefused(NodeError):
     """An error of the operating system that has no file name."""
 
-    reason: ClassVar[str] = "SYSTEM_REFUSED"
+    reason = Reason("SYSTEM_REFUSED")
 
 
 def main(argv: Sequence[str] | None = None) -> int:

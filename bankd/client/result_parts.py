@@ -20,7 +20,7 @@ from bankd.base.text.times import rfc3339
 from bankd.client.core.arguments import NEVER
 from bankd.client.toolkit.arguments import moment
 from bankd.errors import BankError, TransferRefused
-from bankd.types import DEFAULT_CURRENCY, NO_CEILING, NO_FLOOR, Reason, TransferStatus
+from bankd.types import DEFAULT_CURRENCY, NO_CEILING, NO_FLOOR, RECORDED_REASONS, Reason, TransferStatus
 from bankd.values.json_result import Json
 
 T = TypeVar("T")
@@ -80,16 +80,10 @@ def is_refusal_that_was_read(status: TransferStatus, error: BankError | None) ->
     return status is not TransferStatus.UNKNOWN and error is not None and not hasattr(error, REFUSED_WRITE_MARKER)
 
 
-# Each recorded status has a `Reason` with the same number.
-_REASONS: Final[Mapping[TransferStatus, Reason]] = {
-    status: Reason(status) for status in TransferStatus if status is not TransferStatus.UNKNOWN
-}
-
-
 def reason_of(status: TransferStatus, error: BankError | None) -> Reason | None:
     """Return the error's precise reason, or else the reason of the status. Return None if the status is UNKNOWN."""
-    coarse = _REASONS.get(status)
-    return coarse if error is None or coarse is None else Reason.__members__.get(error.reason, coarse)
+    coarse = RECORDED_REASONS.get(status)  # Each recorded status has a reason with the same number.
+    return error.reason if coarse is not None and error is not None and error.reason.number else coarse
 
 
 def fast_constructor(cls: type[T]) -> Callable[..., T]:

@@ -183,7 +183,7 @@ class Transfer:
                 "balance": None if self.balance is None else str(self.balance),
                 "missing": ",".join(self.missing) or None,
                 "repeated": self.repeated or None,
-                "reason": None if reason is None or reason.value == self.status.value else reason.name,
+                "reason": reason.name if reason and reason.beyond_status else None,
                 **currency_json(self.currency, self.exponent),
                 "kind": None if self.kind is LegKind.TRANSFER else self.kind.value,
                 "leg": self.leg or None,

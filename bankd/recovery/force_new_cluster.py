@@ -22,7 +22,7 @@ import secrets
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing
 from pathlib import Path
-from typing import ClassVar, Final
+from typing import Final
 
 import attrs
 
@@ -51,7 +51,7 @@ from bankd.storage.peer_starts import PeerStarts
 from bankd.storage.replica.history_reads import HistoryFiles
 from bankd.storage.replica.start import wal_options
 from bankd.storage.snapshots.format import SnapshotHeader
-from bankd.types import ClusterId, DirectoryId, LogIndex, NodeId, Start, Term
+from bankd.types import ClusterId, DirectoryId, LogIndex, NodeId, Reason, Start, Term
 from bankd.wire.entries import decode_configuration, encode_configuration
 from bankd.wire.snapshots.rows import encode_block
 
@@ -63,7 +63,7 @@ REFUSALS: Final = ("TLS_REQUIRED", "UNAUTHENTICATED")
 class SurvivorUnusable(NodeError):
     """A new cluster cannot or must not begin with this directory. Nothing was changed; a retry fails as well."""
 
-    reason: ClassVar[str] = "NOT_A_SURVIVOR"
+    reason = Reason("NOT_A_SURVIVOR")
 
 
 @attrs.frozen(eq=False)

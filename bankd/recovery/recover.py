@@ -46,6 +46,7 @@ from bankd.storage.install_data_dir import read_identity, set_aside_damaged
 from bankd.storage.log.recovery import FIRST_INDEX
 from bankd.storage.replica.start import as_joining
 from bankd.storage.snapshots.format import log_position_in
+from bankd.types import Reason
 
 # A healthy majority elects a leader within this many timeouts (V1 in docs/reference/guarantees.md).
 LEADER_ELECTION_TIMEOUTS: Final = 10
@@ -62,7 +63,7 @@ Watch = Callable[[MembershipReport], object]
 class NotRecovered(NodeError):
     """The cluster cannot take this node back now, or does not need to. The message says why."""
 
-    reason: ClassVar[str] = "NOT_RECOVERED"
+    reason = Reason("NOT_RECOVERED")
     exit_code: ClassVar[Exit] = Exit.UNAVAILABLE
 
 

@@ -63,12 +63,12 @@ from bankd.types import (
     HOLDS_MAX,
     LABELS_MAX,
     NO_END,
+    RECORDED_REASONS,
     AccountId,
     AccountState,
     Currency,
     LegKind,
     LogIndex,
-    Reason,
     TimeNs,
     TxId,
 )
@@ -94,7 +94,6 @@ _HOLD_FIELDS: Final = tuple(name for name in OpenHold._fields if name not in ("h
 _NUMBER_COLUMNS: Final = frozenset(name for name, column in STORED.items() if column.kind.is_number)
 _TEXT_COLUMNS: Final = frozenset(STORED) - _NUMBER_COLUMNS
 _STATES: Final = {state.value: state for state in AccountState}
-_REASONS: Final = {reason.value: reason for reason in Reason}
 _ANSWERS: Final = {answer.value: answer for answer in RequestAnswer}
 _TOO_LARGE: Final = Refusal(
     Code.INVALID_ARGUMENT,
@@ -309,7 +308,7 @@ def _encode_row(row: RecordedRow) -> bytes:
         source=record.source,
         target=record.target,
         amount=record.amount,
-        reason=record.reason,
+        reason=record.reason.number,
         index=record.index,
         time_ns=record.time_ns,
         available=record.available,
@@ -330,7 +329,7 @@ def _decode_row(tx_id: TxId, message: pb.Row) -> RecordedRow:
     _require(values.get("kind") != LegKind.CURRENCY or values.keys() >= {"currency", "exponent"})
     # `exceeded` packs a velocity limit and its use. It must be well-formed, because a response may unpack it.
     _require("exceeded" not in values or is_use(values["exceeded"]))
-    reason = known(_REASONS, message.reason, "carried reason")
+    reason = known(RECORDED_REASONS, message.reason, "carried reason")
     record = TransferRecord(
         tx_id,
         AccountId(message.source),

@@ -24,6 +24,7 @@ from pathlib import Path
 from types import FunctionType, MethodType
 
 from bankd import errors
+from bankd.types import Reason
 from docs.generators import DOCS
 from docs.generators.import_paths import import_table
 
@@ -138,7 +139,7 @@ def field_item(cls, node):
     else:
         if isinstance(node, ast.AnnAssign):
             declaration += f": {ast.unparse(node.annotation)}"
-        if default := default_of(node):
+        if (default := default_of(node)) and cls is not Reason:  # The value of a reason is its name.
             declaration += f" = {ast.unparse(default)}"
         _, lines = source_of(cls.__module__)
         comment = re.search(r"  # (?!noqa|type:)(.*)", lines[node.end_lineno - 1])

@@ -221,7 +221,7 @@ def test_refusal_says_why_now_and_when_it_is_read_later(bank, steps, kind, messa
 
 
 def test_every_reason_of_holds_has_a_class_of_its_own():
-    reasons = [reason.name for reason in Reason if reason >= Reason.HOLD_NOT_OPEN]
+    reasons = [reason.name for reason in Reason if reason.number >= Reason.HOLD_NOT_OPEN.number]
     kinds = [type(to_error(errors.Refusal(errors.Code.FAILED_PRECONDITION, name, ""))) for name in reasons]
     assert [kind.__name__ for kind in kinds] == [name.title().replace("_", "") for name in reasons]
     assert all(issubclass(kind, errors.TransferRefused) for kind in kinds)

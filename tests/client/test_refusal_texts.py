@@ -10,7 +10,7 @@ from bankd import errors
 from bankd.client import NO_FLOOR, Limit, TransactionRequest, Transfer, legs
 from bankd.client.core.refusals import recorded_error
 from bankd.client.toolkit.answers import is_repeated
-from bankd.types import Reason
+from bankd.types import RECORDED_REASONS, Reason
 
 NEW_ID = "use a new id; only this refused payment needs one)"
 AFTER = "after the earlier legs, "
@@ -35,7 +35,9 @@ WITHOUT_ADVICE = {
 }
 
 
-@pytest.mark.parametrize("reason", [reason for reason in Reason if reason is not Reason.OK], ids=lambda one: one.name)
+@pytest.mark.parametrize(
+    "reason", [reason for reason in RECORDED_REASONS.values() if reason is not Reason.OK], ids=lambda one: one.name
+)
 def test_each_reason_gives_no_advice_or_names_the_new_id(reason):
     fields = {"currency": "USD", "hold": "h", "settings": {"last_day": "2026-11-30"}, "leg": 1, "legs": 2}
     message = str(recorded_error(Transfer("t#1", "ann", "bob", 5, reason.status, 1, 1, 0, **fields), reason))

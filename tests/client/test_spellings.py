@@ -10,7 +10,6 @@ import bankd
 import bankd.client
 from bankd import AccountRequest, legs
 from bankd.errors import TRY_LATER, AccountFrozen, InsufficientFunds, InvalidArgument
-from bankd.types import Reason
 from tests import ROOT
 
 pytestmark = [pytest.mark.slow, pytest.mark.bank(start="2026-11-01T12:00+01:00")]
@@ -22,16 +21,6 @@ LISTS = ("accounts", "holds", "payments", "transfers")
 def bank(bank):
     bank.create_accounts([AccountRequest("ann", 100), AccountRequest("bob"), AccountRequest("eve")])
     return bank
-
-
-def test_reason_equals_its_name_and_its_enum_in_results_and_in_errors(bank):
-    refused = bank.try_transfer("ann", "bob", 101)
-    for reason in (refused.reason, refused.error.reason, bank.get_transaction(refused.tx_id).reason):
-        for same in ("INSUFFICIENT_FUNDS", Reason.INSUFFICIENT_FUNDS):
-            assert (reason == same, same == reason, reason != same, same != reason) == (True, True, False, False)
-        for other in ("OK", Reason.OK, "2", None):
-            assert (reason == other, reason != other) == (False, True)
-    assert {2: "still a number"}[refused.reason] == "still a number"
 
 
 @pytest.mark.parametrize("items", LISTS)

@@ -20,7 +20,7 @@ from bankd.client import (
     TransferRequest,
     legs,
 )
-from bankd.types import AccountState, LegKind, Reason, TransferStatus
+from bankd.types import RECORDED_REASONS, AccountState, LegKind, Reason, TransferStatus
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import to_error
 from tests.client.every_client import async_client, every_client
@@ -145,7 +145,7 @@ def test_refusal_names_the_leg_and_the_cause_and_nothing_moves(bank, steps, kind
     assert balances(bank, "a", "fees") == [1000, 0]
 
 
-@pytest.mark.parametrize("reason", [reason for reason in Reason if reason > Reason.INVALID_REVERSAL])
+@pytest.mark.parametrize("reason", [reason for reason in RECORDED_REASONS.values() if reason.beyond_status])
 def test_each_new_reason_has_a_subclass_of_transfer_refused(reason):
     error = to_error(errors.Refusal(errors.Code.FAILED_PRECONDITION, reason.name, ""))
     assert errors.TransferRefused in type(error).__mro__[1:]

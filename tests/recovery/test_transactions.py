@@ -97,7 +97,7 @@ def test_currencies_that_add_up_to_0_only_together_are_damage():  # M1
 
 def refuse(ledger, row):
     """Make a leg of "long" look refused, with balances that fit."""
-    ledger._transfers._statuses[row] = Reason.OTHER_LEG_REFUSED
+    ledger._transfers._statuses[row] = Reason.OTHER_LEG_REFUSED.number
     for account, change in (("ann", 1), ("shop", -1)):
         ledger._accounts.balances[ledger._accounts.numbers[account]] += change
 

@@ -17,7 +17,7 @@ def largest_rows():
         sources=array("I", [0] * ROWS_MAX),
         targets=array("I", [0] * ROWS_MAX),
         amounts=array("q", [1, BALANCE_MAX] * (ROWS_MAX // 2)),
-        statuses=bytes([Reason.CHECK_FAILED] * ROWS_MAX),
+        statuses=bytes([Reason.CHECK_FAILED.number] * ROWS_MAX),
         available=extremes,
         unknown_pairs=list(zip(ids, ids, strict=True)),
         optional={name: {row: _value(column, row) for row in rows} for name, column in STORED.items()},

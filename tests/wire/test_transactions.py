@@ -19,6 +19,7 @@ from bankd.types import (
     LINEARIZABLE,
     NO_END,
     NO_FLOOR,
+    RECORDED_REASONS,
     VELOCITY_LIMITS_MAX,
     Currency,
     LegKind,
@@ -239,7 +240,10 @@ def test_a_transaction_has_limits_on_its_legs_and_its_id(tx_id, legs, reason):
 
 
 def test_a_client_reads_the_outcomes_that_the_node_wrote():
-    refused = [TransactionDone(reason, 5, 6, 2, -1, ("ghost",), repeated=True) for reason in list(Reason)[1:]]
+    refused = [
+        TransactionDone(reason, 5, 6, 2, -1, ("ghost",), repeated=True)
+        for reason in list(RECORDED_REASONS.values())[1:]
+    ]
     others = [TransactionDone(Reason.OK, 1, 2, amounts=(0, 7)), TransactionDone(None, 3, 4, 1, differs=("amount",))]
     others.append(TransactionDone(Reason.VELOCITY_EXCEEDED, 1, 2, 1, exceeded=LimitUse(LIMITS[1], 1, 0, 2**64 - 1)))
     done = TransactionsDone(refused + others, (Currency("JPY", 0),))

@@ -211,7 +211,7 @@ def refusal(context: CommandContext, result: Transfer, error: BankError, *, is_r
         )
     # Reasons are numbered in the order in which they were added. For those after INVALID_REVERSAL, such as a frozen
     # account, the message is the detailed `cause`. The remaining older reasons keep the client's message.
-    elif result.reason and result.reason > Reason.INVALID_REVERSAL:
+    elif result.reason and result.reason.beyond_status:
         failure = attrs.evolve(failure, message=cause(result, known=background))
     if is_repeated:
         return refused_before(

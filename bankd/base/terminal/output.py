@@ -22,6 +22,7 @@ from typing import ClassVar, ParamSpec, TextIO
 from bankd.base.system.file_errors import unwritable
 from bankd.base.text.wrapping import wrap
 from bankd.errors import Exit, FileUnusable, NodeError, without_tokens
+from bankd.types import Reason
 
 P = ParamSpec("P")
 
@@ -31,7 +32,7 @@ COLUMNS, ROWS = 80, 24  # of a terminal whose size is not known
 class OutputUnusable(NodeError):
     """Stdout is closed or full."""
 
-    reason: ClassVar[str] = "OUTPUT_UNUSABLE"
+    reason = Reason("OUTPUT_UNUSABLE")
     exit_code: ClassVar[Exit] = Exit.USAGE
 
 

@@ -11,6 +11,7 @@ import attrs
 
 from bankd.base.terminal.output import fit, suggestion, warn_ignored
 from bankd.errors import Exit, NodeError
+from bankd.types import Reason
 
 WORD_SHOWN_MAX: Final = 40  # an error quotes at most this many characters of an argument
 HOURS_MAX: Final = 100_000  # ten years and more
@@ -19,7 +20,7 @@ HOURS_MAX: Final = 100_000  # ten years and more
 class UsageError(NodeError):
     """The command line is wrong. Nothing was done."""
 
-    reason: ClassVar[str] = "USAGE"
+    reason = Reason("USAGE")
     exit_code: ClassVar[Exit] = Exit.USAGE
 
 

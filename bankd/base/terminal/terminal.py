@@ -16,6 +16,7 @@ from bankd.base.text.units import byte_size
 from bankd.base.text.wrapping import wrap
 from bankd.errors import Exit, NodeError
 from bankd.status import MembershipReport
+from bankd.types import Reason
 
 CLEAR_LINE: Final = "\r\x1b[K"
 REDRAW_S: Final = 0.2
@@ -139,7 +140,7 @@ class MembershipProgress:
 class NotConfirmed(NodeError):
     """The user did not confirm. Nothing was changed."""
 
-    reason: ClassVar[str] = "NOT_CONFIRMED"
+    reason = Reason("NOT_CONFIRMED")
     exit_code: ClassVar[Exit] = Exit.USAGE
 
 

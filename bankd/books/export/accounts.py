@@ -98,7 +98,7 @@ class Accounts:
             return
         rows = np.arange(block.first_row, block.first_row + len(block))
         # Skip refused rows, and rows after the end of the export. `head.transfers` is the number of rows at that end.
-        applies = (np.frombuffer(block.statuses, np.uint8) == Reason.OK) & (rows < self.head.transfers)
+        applies = (np.frombuffer(block.statuses, np.uint8) == Reason.OK.number) & (rows < self.head.transfers)
         sources, targets, amounts = (
             arrays.numbers([column])[applies] for column in (block.sources, block.targets, block.amounts)
         )

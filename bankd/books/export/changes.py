@@ -32,7 +32,7 @@ from bankd.types import Currency, Reason
 from bankd.wire.page_token import decode_position, encode_suffix, join_suffix
 
 _PLAIN_COLUMNS: Final = {"memo", "reference", "reverses", "currency", "caller", "value_date", "labels", "leg", "legs"}
-_OK: Final = int(Reason.OK)
+_OK: Final = Reason.OK.number
 
 # A test of an entry's log index and time. Once it is true for an entry, it must be true for all later ones.
 EntryTest = Callable[[int, int], bool]

@@ -28,7 +28,7 @@ from bankd.core.columns import STORED
 from bankd.core.ledger.state.currencies import DEFAULT_NUMBER
 from bankd.core.ledger.state.transfers import NO_ACCOUNT, WITH_AVAILABLE
 from bankd.storage.history.format import HistoryBlock
-from bankd.types import OPENING_ACCOUNT, PAYMENT_KINDS, LegKind, Reason
+from bankd.types import OPENING_ACCOUNT, PAYMENT_KINDS, RECORDED_REASONS, LegKind, Reason
 
 BATCH_ROWS: Final = 65_536  # converted at a time, and written as one row group
 OPENING: Final = "opening"  # the kind of the rows for opening balances
@@ -53,7 +53,7 @@ _OPTIONAL: Final = [column for column in STORED.values() if column.name != "undo
 HISTORY: Final = pa.schema(_LEADING_COLUMNS | {column.name: arrays.type_of(column) for column in _OPTIONAL})
 
 # The name of each `Reason`, indexed by its number. No reason has the number 0.
-_STATUSES: Final = pa.array([Reason(number).name if number else None for number in range(max(Reason) + 1)])
+_STATUSES: Final = pa.array([None, *[reason.name for reason in RECORDED_REASONS.values()]])
 _PAYMENTS: Final = pa.array(PAYMENT_KINDS, pa.string())
 # These kinds of rows concern one account, their source. They store no currency, and get that of the account.
 _OF_ONE_ACCOUNT: Final = pa.array([LegKind.UPDATE, LegKind.CHECK], pa.string())
@@ -179,7 +179,7 @@ class History:
             "source": self._names(sources, named, names[0::2]),
             "target": self._names(targets, named, names[1::2]),
             "amount": pa.array(arrays.numbers([block.amounts for block in blocks]), mask=~is_payment),
-            "ok": statuses == Reason.OK,
+            "ok": statuses == Reason.OK.number,
             "status": _STATUSES.take(statuses),
             "available": arrays.spread(available, np.flatnonzero(np.isin(statuses, WITH_AVAILABLE)), count),
             "transaction_id": _transaction_ids(tx_ids, columns["leg"], columns["legs"]),

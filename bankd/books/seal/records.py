@@ -21,9 +21,9 @@ from bankd.core.ledger.state.blocks import AccountRows
 from bankd.core.ledger.state.currencies import DEFAULT_NUMBER
 from bankd.core.ledger.state.transfers import WITH_AVAILABLE, missing_accounts
 from bankd.storage.history.format import HistoryBlock
-from bankd.types import Currency, Reason
+from bankd.types import RECORDED_REASONS, Currency, Reason
 
-_REASONS: Final = {reason.value: reason.name for reason in Reason}
+_REASONS: Final = {number: reason.name for number, reason in RECORDED_REASONS.items()}
 
 
 class Record(NamedTuple):

@@ -8,7 +8,7 @@ marketplace.py makes payments for the web console to show, and past.py imports t
 import tomllib
 from contextlib import ExitStack
 from pathlib import Path
-from typing import ClassVar, Final
+from typing import Final
 
 from bankd.base.system.temporary import temporary_folder
 from bankd.base.terminal.output import fit
@@ -17,6 +17,7 @@ from bankd.cli.demo.play import play, script_command
 from bankd.cli.demo.tour import TourFailed, run_tour
 from bankd.errors import BankError, Exit, NodeError
 from bankd.local import ClusterFailed, LocalCluster
+from bankd.types import Reason
 
 # TOML lines by section. Small log segments speed up the start and save disk space. A short drain speeds up the exit.
 SETTINGS: Final = {"storage": 'segment_size = "8MiB"\nmin_free = "64MiB"', "limits": 'drain_timeout = "3s"'}
@@ -26,7 +27,7 @@ TOUR_NODES_MIN: Final = 3
 class DemoFailed(NodeError):
     """The demo could not continue: a process did not come up, or a check of the tour failed."""
 
-    reason: ClassVar[str] = "DEMO_FAILED"
+    reason = Reason("DEMO_FAILED")
 
 
 def run(*, nodes: int, gateway: bool, keep: str | None, tour: bool, web: bool = False) -> int:

@@ -20,6 +20,7 @@ from bankd.client import SyncBankClient
 from bankd.errors import BankError, Exit, NodeError
 from bankd.recovery.recover import ca_of
 from bankd.storage.files.file_names import BEGIN, LOCK, META
+from bankd.types import Reason
 
 PATIENCE_S: Final = 15.0  # the overall timeout, which leaves time for nodes that are just starting
 STATUS_TIMEOUT_S: Final = 1.0
@@ -29,7 +30,7 @@ POLL_INTERVAL_S: Final = 0.1
 class NotBegun(NodeError):
     """The node has not begun a bank. The message says what it waits for."""
 
-    reason: ClassVar[str] = "NOT_BEGUN"
+    reason = Reason("NOT_BEGUN")
     exit_code: ClassVar[Exit] = Exit.UNAVAILABLE
 
 

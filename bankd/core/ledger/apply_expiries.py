@@ -42,7 +42,7 @@ def apply_expiries(recorder: Recorder) -> None:
         sources=array("I", sources),
         targets=array("I", targets),
         amounts=array("q", [0]) * len(due),
-        statuses=bytes([Reason.OK]) * len(due),
+        statuses=bytes([Reason.OK.number]) * len(due),
         available=array("q"),
         unknown_pairs=[],
         optional={

@@ -136,7 +136,7 @@ def apply_transactions(recorder: Recorder, commands: Sequence[SubmitTransactions
     is_new = recorder.transfers.add_whole(sent.row_ids, sent.row_counts)  # None if all transactions are new
     outcomes = _Applier(recorder, commands, sent, is_new).apply()
     # The trace is hashed into the ledger's digest, by which nodes notice that they have decided differently.
-    recorder.trace.append(bytes([outcome.reason or ROW_ID_CONFLICT for outcome in outcomes]))
+    recorder.trace.append(bytes([outcome.reason.number if outcome.reason else ROW_ID_CONFLICT for outcome in outcomes]))
     answers = []
     begin = 0
     for command in commands:
@@ -340,7 +340,7 @@ class _Applier:
             rows.sources[offset] = row.source
             rows.targets[offset] = row.target
             rows.amounts[offset] = row.amount
-            rows.statuses[offset] = row.reason
+            rows.statuses[offset] = row.reason.number
             rows.values[offset] = row.values
             rows.kinds[offset] = row.values.get("kind", _TRANSFER)
 
@@ -354,7 +354,7 @@ class _Applier:
         if offset >= self._current_start:  # It is an earlier leg of this transaction, and not in the columns yet.
             self._store(self._current_rows)
         rows = self._rows
-        if rows.statuses[offset] != _OK or rows.amounts[offset] == 0 or "reverses" in rows.values[offset]:
+        if rows.statuses[offset] != _OK.number or rows.amounts[offset] == 0 or "reverses" in rows.values[offset]:
             return None
         return Original(rows.sources[offset], rows.targets[offset], rows.amounts[offset])
 

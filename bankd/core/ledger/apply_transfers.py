@@ -46,13 +46,15 @@ from bankd.core.ledger.state.blocks import TransferRows
 from bankd.core.ledger.state.currencies import DEFAULT_NUMBER
 from bankd.core.ledger.state.transfers import NO_ACCOUNT, WITH_AVAILABLE, Original, missing_accounts
 from bankd.core.ledger.validation import malformed_rows, rows_well_formed
-from bankd.types import ROW_ID_CONFLICT, ROW_MALFORMED, Reason, TransferStatus
+from bankd.types import RECORDED_REASONS, ROW_ID_CONFLICT, ROW_MALFORMED, Reason, TransferStatus
 
-_OK: Final = int(Reason.OK)
+_OK: Final = Reason.OK.number
 _UNDECIDED: Final = int(TransferStatus.UNKNOWN)
-# An outcome byte is a `Reason`, ROW_MALFORMED or ROW_ID_CONFLICT. This table replaces each `Reason` by the coarser
+# An outcome byte is the number of a `Reason`, ROW_MALFORMED or ROW_ID_CONFLICT. This table gives the coarser
 # `TransferStatus` that callers get. Where the status says less (`beyond_status`), the row's detail has the reason.
-_TO_STATUSES: Final = bytes.maketrans(bytes(Reason), bytes([reason.status for reason in Reason]))
+_TO_STATUSES: Final = bytes.maketrans(
+    bytes(RECORDED_REASONS), bytes([reason.status for reason in RECORDED_REASONS.values()])
+)
 
 
 @attrs.define(eq=False)  # not frozen, which would triple the cost: each log entry makes one
@@ -229,7 +231,7 @@ class _SlowPath:
         # Some refusals report a `figure`, such as the available funds. `added_values` are to be recorded with the row.
         reason, figure, added_values = self._rules.transfer(source, target, amount, values)
         self._rules.keep()  # Clear the undo log, because a plain transfer is never rolled back.
-        self._answers.outcomes[row] = reason
+        self._answers.outcomes[row] = reason.number
         if added_values:
             self.exceeded[row] = added_values["exceeded"]
         # LIMIT_EXCEEDED is about the overflow of a balance, and not about a velocity limit. It has no details.
@@ -238,7 +240,7 @@ class _SlowPath:
             self._answers.details[row] = RowDetail(
                 self._recorder.index,
                 self._recorder.time_ns,
-                available=figure if int(reason) in WITH_AVAILABLE else None,
+                available=figure if reason.number in WITH_AVAILABLE else None,
                 missing=missing_accounts((source_id, target_id), source, target) if lacks_account else (),
                 reason=reason.beyond_status,
                 exceeded=exceeded_limit(added_values),
@@ -261,7 +263,7 @@ def _recorded_answer(recorder: Recorder, row: TransferFields) -> tuple[int, RowD
     if differs := differing_fields(first, source, target, amount, values, default_code):
         return ROW_ID_CONFLICT, RowDetail(first.index, first.time_ns, differs=differs)
     reason = first.reason.beyond_status
-    return first.reason, RowDetail(
+    return first.reason.number, RowDetail(
         first.index,
         first.time_ns,
         first.available,

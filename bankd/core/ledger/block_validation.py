@@ -51,6 +51,7 @@ from bankd.types import (
     HOLD_EXTENSIONS_MAX,
     HOLD_PARTS_MAX,
     PAYMENT_KINDS,
+    RECORDED_REASONS,
     TIME_NS_MAX,
     AccountId,
     AccountState,
@@ -65,8 +66,8 @@ NO_MOMENT: Final = (0, 0)  # before the first entry
 
 _INDEX_MAX: Final = 2**63 - 1  # the highest log index that messages can carry
 _NEVER_OPENED: Final = (_INDEX_MAX + 1, 0)  # the log index and opening balance of an account that does not exist
-_STATUSES: Final = bytes(Reason)
-_OK: Final = int(Reason.OK)
+_STATUSES: Final = bytes(RECORDED_REASONS)
+_OK: Final = Reason.OK.number
 _ACCOUNTS_NAMED: Final[Mapping[str, int]] = {  # how many accounts a row of each kind names
     **dict.fromkeys((*WITH_TWO_ACCOUNTS, LegKind.EMPTY, LegKind.EXPIRE), 2),
     **dict.fromkeys((LegKind.OPEN, LegKind.UPDATE, LegKind.CHECK), 1),
@@ -347,7 +348,7 @@ def _verify_available(rows: TransferRows) -> None:
     asked = rows.optional.get("asked", {})
     require(
         all(
-            0 <= available < asked.get(row, rows.amounts[row]) or rows.statuses[row] == Reason.CHECK_FAILED
+            0 <= available < asked.get(row, rows.amounts[row]) or rows.statuses[row] == Reason.CHECK_FAILED.number
             for row, available in available_by_row
         ),
         "a refusal for funds, though the balance was enough",
@@ -362,7 +363,7 @@ def _verify_unknown_accounts(rows: TransferRows, account_ids: Sequence[AccountId
     not exist has the target 0. Each refused row with a 0 on either side stores a pair of ids in `rows.unknown_pairs`.
     """
     rows_with_ids = named_rows(rows.statuses, rows.sources, rows.targets)
-    refused_as_unknown = places(rows.statuses, Reason.INVALID_ACCOUNT)
+    refused_as_unknown = places(rows.statuses, Reason.INVALID_ACCOUNT.number)
     pairs = rows.unknown_pairs
     require(len(rows_with_ids) == len(pairs), f"{len(pairs)} pairs of ids for {len(rows_with_ids)} unknown accounts")
     stored_ids = dict(zip(rows_with_ids, pairs, strict=True))
@@ -377,7 +378,7 @@ def _verify_unknown_accounts(rows: TransferRows, account_ids: Sequence[AccountId
         # A single transfer with an unknown account is refused as INVALID_ACCOUNT. A leg of a transaction, or a row of
         # another kind, may have been refused for another reason.
         may_lack = row in stored_ids and (
-            rows.statuses[row] == Reason.INVALID_ACCOUNT or row in rows.optional.get("leg", ()) or row in kinds
+            rows.statuses[row] == Reason.INVALID_ACCOUNT.number or row in rows.optional.get("leg", ()) or row in kinds
         )
         # The unused sides are 0, the used sides have numbers, and the source differs from the target.
         fits = (

@@ -26,6 +26,7 @@ from bankd.types import (
     NO_CEILING,
     NO_END,
     NO_FLOOR,
+    RECORDED_REASONS,
     TIME_NS_MAX,
     AccountId,
     AccountState,
@@ -379,7 +380,7 @@ class TransferRecord:
     reversed: int = 0  # how much of it later transfers have returned
     reversals: tuple[TxId, ...] = ()  # the ids of the transfers that returned it
     missing: tuple[AccountId, ...] = ()  # invalid account: those that did not exist
-    reason: Reason = attrs.Factory(lambda own: Reason(own.status), takes_self=True)
+    reason: Reason = attrs.Factory(lambda own: RECORDED_REASONS[own.status], takes_self=True)
     # The currency of the row's amounts. An update or a check has the currency of its account. If the row was refused
     # because the bank does not know its currency code, the exponent is 2.
     currency: Currency = DEFAULT_CURRENCY

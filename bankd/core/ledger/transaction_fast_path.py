@@ -26,7 +26,7 @@ from bankd.core.ledger.state.transfers import NO_ACCOUNT
 from bankd.types import BALANCE_MAX, LegKind, Reason
 
 # A global is faster than a member of an enum.
-_OK: Final = Reason.OK
+_OK: Final = Reason.OK.number
 _TRANSFER: Final = LegKind.TRANSFER
 _HOLD: Final = LegKind.HOLD
 _CAPTURE: Final = LegKind.CAPTURE

@@ -61,7 +61,7 @@ from bankd.core.ledger.reads.within import (
 )
 from bankd.errors import Code, Refusal
 from bankd.status import NodeStatus
-from bankd.types import ROW_ID_CONFLICT, LegKind, LogIndex, TimeNs
+from bankd.types import RECORDED_REASONS, ROW_ID_CONFLICT, LegKind, LogIndex, Reason, TimeNs
 from bankd.wire.call_table import RPCS
 
 _TENANT_RPCS: Final = [rpc for rpc in RPCS.values() if rpc.tenant_fields is not None]  # allowed with read prefixes
@@ -288,7 +288,7 @@ def _detail_as_seen(within: Within, batch: SubmitTransfers, done: TransfersDone,
     """Redact the details in the outcome of one transfer of a batch."""
     detail, source, target = done.details[row], batch.sources[row], batch.targets[row]
     if done.outcomes[row] != ROW_ID_CONFLICT:
-        return _without_figures(within, detail, detail.reason or done.outcomes[row], source, target)
+        return _without_figures(within, detail, detail.reason or RECORDED_REASONS[done.outcomes[row]], source, target)
     is_own = _is_own_conflict(within, detail.differs, source, LegKind.TRANSFER)
     return detail if is_own else RowDetail(LogIndex(0), TimeNs(0), differs=_ID_TAKEN)
 
@@ -325,7 +325,7 @@ def _is_own_conflict(within: Within, differs: tuple[str, ...], source: str, kind
     return kind in (LegKind.CAPTURE, LegKind.RELEASE) and {"from", "to", "kind"}.isdisjoint(differs)
 
 
-def _without_figures(within: Within, done: Refused, reason: int, source: str, target: str) -> Refused:
+def _without_figures(within: Within, done: Refused, reason: Reason, source: str, target: str) -> Refused:
     """Remove the available balance and the exceeded limit from a refusal, unless the tenant may see them."""
     if done.available is not None and not sees_available(within, reason, source, target):
         done = attrs.evolve(done, available=None)

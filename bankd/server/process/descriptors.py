@@ -10,6 +10,7 @@ from typing import ClassVar, Final
 import attrs
 
 from bankd.errors import Exit, NodeError
+from bankd.types import Reason
 
 # The node itself needs files for the runtime (about ten), the lock, log segments (three during a roll), listeners, four
 # snapshots that are being sent, and whatever a name lookup or a history read opens briefly. The reserve is about twice
@@ -30,7 +31,7 @@ GRPC_CONNECTIONS_MAX: Final = 10_000
 class OpenFilesLimited(NodeError):
     """The process may not open as many files as a node needs."""
 
-    reason: ClassVar[str] = "OPEN_FILES_LIMITED"
+    reason = Reason("OPEN_FILES_LIMITED")
     exit_code: ClassVar[Exit] = Exit.UNHEALTHY
 
 

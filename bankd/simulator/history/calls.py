@@ -369,7 +369,7 @@ def _outcome_agrees(outcome: Outcome, result: Transacted) -> bool:
 
 
 def _fact_agrees(fact: Fact, answered: Fact, reason: Reason | None) -> bool:
-    if reason is not None and reason != (fact.reason if isinstance(fact, Outcome) else fact.status):
+    if reason is not None and reason.number != (fact.reason.number if isinstance(fact, Outcome) else fact.status):
         return False
     available_agrees = answered.available in (None, fact.available)
     return fact.asked == answered.asked and fact.status == answered.status and available_agrees

@@ -53,6 +53,7 @@ from bankd.simulator.reference.values import Leg
 from bankd.types import (
     LEGS_MAX,
     LINEARIZABLE,
+    RECORDED_REASONS,
     ROW_ID_CONFLICT,
     ROW_MALFORMED,
     TIME_NS_MAX,
@@ -94,7 +95,7 @@ UNPRINTABLE: Final = re.compile(r"[^ -~]+")
 class HistoryMalformed(NodeError):
     """A history is empty, or has a line that is not a record. The message begins with the file and the line."""
 
-    reason: ClassVar[str] = "HISTORY_MALFORMED"
+    reason = Reason("HISTORY_MALFORMED")
     exit_code: ClassVar[Exit] = Exit.USAGE
 
 
@@ -184,10 +185,8 @@ def _fields_of(value: attrs.AttrsInstance) -> dict[str, object]:
 
 
 def _to_json(item: object) -> object:
-    """Convert a value for JSON. A `Reason` is written by name, because clients never see its number."""
+    """Convert a value for JSON."""
     match item:
-        case Reason():
-            return item.name
         case bytes():
             return list(item)
         case dict():
@@ -341,7 +340,8 @@ def _reader(type_: Any) -> Read:
     if type_ in (Leg, Limit):
         return lambda value, where: _read_instance(type_, _require_type(dict, value, where), f"{where}.")
     if isinstance(type_, type) and issubclass(type_, Enum):
-        members = {member.value if isinstance(member, StrEnum) else member.name: member for member in type_}
+        allowed = RECORDED_REASONS.values() if type_ is Reason else type_
+        members = {member.value if isinstance(member, StrEnum) else member.name: member for member in allowed}
         return partial(_member, members)
     plain_type = getattr(type_, "__supertype__", type_)  # of a NewType
     return partial(_require_type, plain_type) if plain_type in KINDS else lambda value, where: value

@@ -362,7 +362,7 @@ def for_rules(leg: Leg) -> ReferenceLeg:
 def _detail(done: TransactionDone) -> RowDetail:
     """Convert the outcome of a one-leg transaction to the form that `TransfersDone` has for each transfer."""
     # Give the reason only if it is more specific than the status. Otherwise the two have the same number.
-    reason = done.reason if done.reason is not None and done.reason != done.reason.status.value else None
+    reason = done.reason if done.reason is not None and done.reason.number != done.reason.status else None
     return RowDetail(
         done.index, done.time_ns, done.available, done.differs, done.missing, done.repeated, reason, done.exceeded
     )

@@ -125,7 +125,7 @@ class HistoryRecorder:
             case ReadDone(answer=TransferFound(record=row)) if row.kind not in PAYMENT_KINDS:
                 return records.Refused("NOT_A_TRANSFER")
             case ReadDone(answer=TransferFound(record=row)):
-                specific_reason = None if row.reason == row.status.value else row.reason
+                specific_reason = None if row.reason.number == row.status else row.reason
                 found = records.OutcomeFound(
                     row.source, row.target, row.amount, row.status, row.index, row.available, specific_reason
                 )
@@ -160,7 +160,7 @@ class HistoryRecorder:
 
     def _is_unexplained(self, status: int) -> bool:
         """Whether this status refuses a reversal, which a history without reversals cannot explain."""
-        return status == Reason.INVALID_REVERSAL and "reverses" in self._unrecorded
+        return status == Reason.INVALID_REVERSAL.number and "reverses" in self._unrecorded
 
 
 def _times(answer: Result | TransactionDone) -> Times:

@@ -4,6 +4,7 @@ from pathlib import Path
 
 from bankd.errors import DiskFailed, NodeError
 from bankd.storage.files.disk import Readable
+from bankd.types import Reason
 
 
 class SnapshotDamaged(NodeError):
@@ -16,7 +17,7 @@ class SnapshotDamaged(NodeError):
     says where, or is None if the damage has no single position.
     """
 
-    reason = "SNAPSHOT_DAMAGED"
+    reason = Reason("SNAPSHOT_DAMAGED")
 
     def __init__(self, message: str, expected: str = "", offset: int | None = None, path: Path | None = None) -> None:
         super().__init__(message)

@@ -25,7 +25,7 @@ _HEAD_BYTES: Final = NUMBERS.size
 _SIZE_BYTES: Final = BYTES.size
 _STEPS: Final = {width: struct.Struct(f"<{code}") for width, code in CODES.items()}
 _NO_ID: Final = AccountId("")
-_OK, _OK_NUMBER = Reason.OK, int(Reason.OK)
+_OK, _OK_NUMBER = Reason.OK, Reason.OK.number
 _COMMITTED: Final = Reason.OK.status
 
 # Returns the value at a position of a column. If the position is None, it only skips the column.

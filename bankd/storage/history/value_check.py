@@ -11,12 +11,12 @@ from typing import Final
 
 from bankd.storage.history.columns import Flags, Ids, Numbers, RepeatedTexts, Texts
 from bankd.storage.history.format import AccountPage, HistoryBlock, RequestsBlock
-from bankd.types import Reason
+from bankd.types import RECORDED_REASONS
 
 _U32: Final = range(2**32)
 _U64: Final = range(2**64)
 _I64: Final = range(-(2**63), 2**63)
-_REASONS: Final = frozenset(map(int, Reason))
+_REASONS: Final = frozenset(RECORDED_REASONS)
 
 
 def check_block(block: HistoryBlock, rows: range) -> None:

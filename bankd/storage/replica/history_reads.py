@@ -384,7 +384,7 @@ class _SpilledPart:
         self._rows_read += 1
         alone = self._files.alone(row)
         if alone is not None:
-            if alone.record.optional.get("kind") in self._kinds and int(alone.record.reason) in self._reasons:
+            if alone.record.optional.get("kind") in self._kinds and alone.record.reason.number in self._reasons:
                 self._offer(row, alone, balance)
                 return
         elif self._kinds:
@@ -428,7 +428,7 @@ class _SpilledPart:
 def _filtered_fields(read: HistoryBlock | SpilledTransfer, row: int) -> tuple[Payment, int, ValueOf]:
     """Return the fields of a row that the query's filters test. A block's optional values are decoded lazily."""
     if isinstance(read, SpilledTransfer):
-        return (row, read.source, read.target, read.record.amount), read.record.reason, read.record.optional.get
+        return (row, read.source, read.target, read.record.amount), read.record.reason.number, read.record.optional.get
     at = row - read.first_row
     return (row, read.sources[at], read.targets[at], read.amounts[at]), read.statuses[at], partial(read.value, row)
 

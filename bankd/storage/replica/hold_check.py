@@ -28,7 +28,7 @@ from bankd.core.ledger.state.blocks import EntryRows, OpenHold, StateInvalid, Tr
 from bankd.core.versions import KINDS_OF_HOLDS
 from bankd.types import BALANCE_MAX, EXPIRES_IN_MS_MAX, LegKind, Reason
 
-_OK: Final = int(Reason.OK)
+_OK: Final = Reason.OK.number
 _COLUMNS: Final = ("hold", "held", "released", "asked", "expires_in_ms", "never_expires", "beyond")
 
 

@@ -27,7 +27,7 @@ from bankd.storage.replica.account_totals import account_blocks
 from bankd.storage.replica.hold_check import HoldCheck
 from bankd.types import PAYMENT_KINDS, LegKind, Reason
 
-_OK: Final = int(Reason.OK)
+_OK: Final = Reason.OK.number
 _BALANCES: Final = "balances that follow from the opening balances and all transfers"
 
 

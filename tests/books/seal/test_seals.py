@@ -168,7 +168,7 @@ def test_check_says_what_was_changed_removed_or_added(changed, found, file):
 def test_change_of_any_stored_value_changes_the_record():
     books = Books([OPEN, [submit(Transaction("t", [leg("check", "ann", balance_min=500)]))]])
     [(entries, rows)] = books.ledger.read(ReadBlocks(False, 0)).parts
-    assert rows.statuses[0] == Reason.CHECK_FAILED
+    assert rows.statuses[0] == Reason.CHECK_FAILED.number
 
     def record(entries=entries, **changes):
         block = decode_block(encode_block(entries, attrs.evolve(rows, **changes)), 0)
@@ -181,7 +181,7 @@ def test_change_of_any_stored_value_changes_the_record():
         record(ids=["u"]),
         record(amounts=array("q", [1])),
         record(available=array("q", [0])),
-        record(statuses=bytes([Reason.INSUFFICIENT_FUNDS])),
+        record(statuses=bytes([Reason.INSUFFICIENT_FUNDS.number])),
         record(unknown_pairs=[("bob", "")]),
         record(unknown_pairs=[("ann", "bob")]),
     ]

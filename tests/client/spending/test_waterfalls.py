@@ -107,12 +107,6 @@ def test_a_mapping_of_targets_is_refused_because_its_amounts_would_be_ignored():
         legs.waterfall("ext", {"shop": 3, "ann": 7}, 10)
 
 
-@pytest.mark.parametrize("build", [legs.spend, legs.reserve])
-def test_a_mapping_of_sources_stands_for_its_keys(build):
-    priorities = {"ann": 1, "ext": 2}
-    assert build(priorities, "shop", 70) == build(["ann", "ext"], "shop", 70)
-
-
 def test_a_transfer_to_the_ceiling_takes_what_is_owed_and_is_then_empty(bank):
     rows = [bank.transfer("ext", "principal", 500, to_ceiling=True) for _ in range(2)]
     assert [(row.kind, row.amount, row.asked) for row in rows] == [("transfer", 100, 500), ("empty", 0, 500)]

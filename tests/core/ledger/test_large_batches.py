@@ -169,7 +169,8 @@ def test_outcomes_digests_snapshots_and_files_are_those_of_the_loop(monkeypatch,
     assert min(seen[name, result] for name in ("move_by_sums", "add_as_run") for result in (True, False)) > 40
     refusals = "INSUFFICIENT_FUNDS INVALID_ACCOUNT LIMIT_EXCEEDED INVALID_REVERSAL CEILING_EXCEEDED ACCOUNT_FROZEN"
     reasons = [Reason[name] for name in f"{refusals} ACCOUNT_CLOSED CURRENCY_MISMATCH VELOCITY_EXCEEDED".split()]
-    assert [one for one in (*reasons, ROW_ID_CONFLICT, ROW_MALFORMED) if not seen[one]] == []
+    assert [one for one in reasons if not seen[one] + seen[one.number]] == []  # in a detail, or as the outcome byte
+    assert min(seen[ROW_ID_CONFLICT], seen[ROW_MALFORMED]) > 0
 
 
 @pytest.mark.parametrize(
@@ -191,13 +192,13 @@ def test_sums_decide_up_to_a_bound_and_the_loop_beyond_it(monkeypatch, source, t
     count_results(monkeypatch, seen, AccountArrays, "move_by_sums")
     done = bank.submit(("t1", source, target, room - 1), ("t2", source, target, 1 + excess))
     assert seen == {("move_by_sums", not excess): 1}
-    assert [byte == Reason.OK for byte in done.outcomes] == [True, not excess]
+    assert [byte == Reason.OK.number for byte in done.outcomes] == [True, not excess]
 
 
 def test_debits_that_add_up_to_64_bits_and_a_little_do_not_count_as_that_little():
     bank = bank_with(1)
     done = bank.submit(*[(f"t{number}", "a", "b", HALF + 1) for number in range(4)])
-    assert set(done.outcomes) == {Reason.INSUFFICIENT_FUNDS}
+    assert set(done.outcomes) == {Reason.INSUFFICIENT_FUNDS.number}
 
 
 def test_each_large_batch_of_an_entry_is_decided_by_sums_and_indexed_as_a_run_in_any_order(monkeypatch):

@@ -8,7 +8,7 @@ from collections import Counter
 
 import pytest
 
-from bankd.types import HoldState, LegKind, Reason
+from bankd.types import RECORDED_REASONS, HoldState, LegKind, Reason
 from tests.core.ledger.aimed_calls import (
     Aimed,
     AimedWithCards,
@@ -22,7 +22,11 @@ from tests.core.ledger.both_banks import compare, make_small
 from tests.core.ledger.history_files import Files
 from tests.storage.replica.stored_files import StoredFiles
 
-ANSWERS = [reason for reason in Reason if reason not in (Reason.OTHER_LEG_REFUSED, Reason.TOO_MANY_HOLD_EXTENSIONS)]
+ANSWERS = [
+    reason
+    for reason in RECORDED_REASONS.values()
+    if reason not in (Reason.OTHER_LEG_REFUSED, Reason.TOO_MANY_HOLD_EXTENSIONS)
+]
 OF_HOLDS = [answer for answer in ANSWERS if "HOLD" in answer.name or "VELOCITY" in answer.name]
 OF_PERIODS = [answer for answer in ANSWERS if "PERIOD" in answer.name]
 OTHERS = [answer for answer in ANSWERS if answer not in (*OF_HOLDS, *OF_PERIODS, Reason.ACCOUNT_EXPIRED)]

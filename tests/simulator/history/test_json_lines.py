@@ -38,13 +38,13 @@ from bankd.simulator.history.witness import check
 from bankd.simulator.reference.values import Leg
 from bankd.types import (
     LINEARIZABLE,
+    RECORDED_REASONS,
     AccountId,
     AccountState,
     AtLeast,
     Bounded,
     LegKind,
     LogIndex,
-    Reason,
     Stale,
     TxId,
 )
@@ -58,7 +58,7 @@ tx_ids = st.text(max_size=5).map(TxId)
 modes = st.sampled_from([LINEARIZABLE, Stale(), Bounded(250), AtLeast(LogIndex(7))])
 rows = st.lists(st.tuples(tx_ids, accounts, accounts, numbers), min_size=1, max_size=4)
 fields_differing = st.lists(st.sampled_from(["from", "to", "amount"]), unique=True).map(tuple)
-reasons = st.sampled_from(Reason)
+reasons = st.sampled_from(list(RECORDED_REASONS.values()))
 legs = st.builds(
     Leg,
     st.sampled_from([LegKind.TRANSFER, LegKind.OPEN, LegKind.CHECK]),

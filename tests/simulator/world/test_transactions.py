@@ -84,7 +84,7 @@ def test_the_calls_that_one_seed_draws_meet_almost_every_rule():
     checkers = Checkers(plan)
     assert run(plan, checkers=checkers).violation is None
     met = {row.record.reason for row in checkers._bank.rows.values()}
-    of_transactions = {reason for reason in Reason if reason < Reason.HOLD_NOT_OPEN}
+    of_transactions = {reason for reason in Reason if 0 < reason.number < Reason.HOLD_NOT_OPEN.number}
     assert met >= of_transactions - {Reason.LIMIT_EXCEEDED, Reason.TOO_MANY_CURRENCIES, Reason.TOO_MANY_LABELS}
 
 

@@ -37,7 +37,7 @@ def plain(*amounts, **changes):
         sources=array("I", [1 if amount > 0 else 2 for amount in amounts]),
         targets=array("I", [2 if amount > 0 else 1 for amount in amounts]),
         amounts=array("q", map(abs, amounts)),
-        statuses=bytes([Reason.OK] * len(amounts)),
+        statuses=bytes([Reason.OK.number] * len(amounts)),
         available=array("q"),
         unknown_pairs=[],
     )
@@ -46,13 +46,13 @@ def plain(*amounts, **changes):
 
 def two_transactions():
     """Return the rows of a transaction that took effect, and of one that a check refused after it opened an account."""
-    other = Reason.OTHER_LEG_REFUSED
+    other = Reason.OTHER_LEG_REFUSED.number
     rows = TransferRows(
         ids=["a", "a#1", "a#2", "b", "b#1", "b#2", "b#3"],
         sources=array("I", [0, 1, 1, 0, 0, 1, 1]),
         targets=array("I", [0, 0, 2, 0, 0, 0, 0]),
         amounts=array("q", [0, 0, 7, 0, 0, 3, 0]),
-        statuses=bytes([Reason.OK] * 3 + [other] * 3 + [Reason.CHECK_FAILED]),
+        statuses=bytes([Reason.OK.number] * 3 + [other] * 3 + [Reason.CHECK_FAILED.number]),
         available=array("q", [-10]),
         unknown_pairs=[("", ""), ("new", ""), ("ann", "new"), ("ann", "")],
         optional={
@@ -77,7 +77,7 @@ def ended_holds():
         sources=array("I", [1] * 4),
         targets=array("I", [2] * 4),
         amounts=array("q", [0, 0, 3, 0]),
-        statuses=bytes([Reason.OK] * 3 + [Reason.HOLD_NOT_OPEN]),
+        statuses=bytes([Reason.OK.number] * 3 + [Reason.HOLD_NOT_OPEN.number]),
         available=array("q"),
         unknown_pairs=[],
         optional={
@@ -146,8 +146,8 @@ def test_one_value_in_a_new_column_needs_format_2_and_reads_back_even_if_it_is_z
         (plain(6), 2),
         (plain(6, -6), 2),
         (plain(5, optional={"memo": {0: "rent"}, "caller": {}}), 1),
-        (plain(5, statuses=bytes([Reason.LIMIT_EXCEEDED])), 1),
-        (plain(5, statuses=bytes([Reason.ACCOUNT_CLOSED])), 2),
+        (plain(5, statuses=bytes([Reason.LIMIT_EXCEEDED.number])), 1),
+        (plain(5, statuses=bytes([Reason.ACCOUNT_CLOSED.number])), 2),
     ],
     ids=["down to 0", "below 0", "below 0 for a moment", "an empty new column", "an old reason", "a new reason"],
 )

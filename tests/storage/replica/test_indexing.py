@@ -53,7 +53,7 @@ class History:
         first, draw = len(self.ids), random.Random(len(self.ids))
         ids = [*ids, *[uuid_of(draw) for _ in range(ROWS - len(ids))]]
         ones, twos = array("I", [1] * ROWS), array("I", [2] * ROWS)
-        statuses = bytes([Reason.HOLD_NOT_OPEN if row in refused else OK for row in range(ROWS)])
+        statuses = bytes([Reason.HOLD_NOT_OPEN.number if row in refused else OK for row in range(ROWS)])
         rows = TransferRows(ids, ones, twos, array("q", amounts or [1] * ROWS), statuses, array("q"), [], optional)
         entries = EntryRows(*[array("Q", [first])] * 3)
         self.files.append(write(self.store, [(entries, rows)], len(self.files), first, opening=2**62))

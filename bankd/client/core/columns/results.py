@@ -69,11 +69,11 @@ class TransferResults:
         return statuses
 
     @cached_property
-    def reasons(self) -> list[str]:
+    def reasons(self) -> list[Reason]:
         """For each row "OK", or the `reason` of its error, such as "ACCOUNT_FROZEN", "ID_CONFLICT" or "NOT_SENT"."""
-        reasons: list[str] = []
+        reasons: list[Reason] = []
         for _first, batch, answer in self._answered_batches():
-            reasons += [answer.reason if isinstance(answer, BankError) else Reason.OK.name] * len(batch.command)
+            reasons += [answer.reason if isinstance(answer, BankError) else Reason.OK] * len(batch.command)
         for row, transfer in self.refused.items():
             assert transfer.error is not None, f"row {row} is refused without an error"
             reasons[row] = transfer.error.reason
@@ -133,7 +133,8 @@ class TransferResults:
 
     def to_dict(self) -> Json:
         """Return the columns `tx_id`, `status`, `reason` and `repeated`, ready for JSON or for a DataFrame."""
-        return {"tx_id": self.tx_ids, "status": self.statuses, "reason": self.reasons, "repeated": self.repeated}
+        reasons = list(map(str, self.reasons))
+        return {"tx_id": self.tx_ids, "status": self.statuses, "reason": reasons, "repeated": self.repeated}
 
     def _answered_batches(self) -> Iterator[tuple[int, TransferBatch, Answer]]:
         """Yield the number of each request's first row, the request, and its answer."""

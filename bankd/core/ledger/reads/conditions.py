@@ -14,7 +14,7 @@ from bankd.core.columns import SEARCHED
 from bankd.core.labels import PAIR_END, has_labels
 from bankd.core.ledger.queries import ListTransfers, selected_prefixes
 from bankd.core.ledger.state.account_arrays import indexes_between
-from bankd.types import BALANCE_MAX, PAYMENT_KINDS, AccountId, LegKind, Reason
+from bankd.types import BALANCE_MAX, PAYMENT_KINDS, RECORDED_REASONS, AccountId, LegKind, Reason
 
 KEY_COLUMNS: Final = ("reference", "labels")  # These have an index.
 
@@ -57,7 +57,7 @@ def matching_payments(query: ListTransfers, ids: Sequence[AccountId], payments: 
 
 def filters_by_amount_or_status(query: ListTransfers) -> bool:
     """Whether the query's amount or status filter is selective enough for `offsets_by_amount_and_status`."""
-    return query.has_amounts or bool(query.statuses and Reason.OK not in reasons_of(query.statuses))
+    return query.has_amounts or bool(query.statuses and Reason.OK.number not in reasons_of(query.statuses))
 
 
 def offsets_by_amount_and_status(query: ListTransfers, amounts: Any, statuses: bytes) -> list[int]:
@@ -77,7 +77,7 @@ def row_matches(query: ListTransfers, reason: int, value_of: ValueOf) -> bool:
 @cache
 def reasons_of(statuses: tuple[int, ...]) -> Collection[int]:
     """Return the stored status bytes (`Reason`) that clients see as one of these statuses."""
-    return frozenset(int(reason) for reason in Reason if reason.status in statuses)
+    return frozenset(number for number, reason in RECORDED_REASONS.items() if reason.status in statuses)
 
 
 def tests_values(query: ListTransfers, columns: Collection[str]) -> bool:

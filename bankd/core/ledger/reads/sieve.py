@@ -94,7 +94,7 @@ class Sieve:
                 reserves[row - rows.start] = source.id_at(row) not in self._captured
         is_kept = is_visible
         if query.totals:
-            is_refused = np.frombuffer(statuses, np.uint8) != int(Reason.OK)
+            is_refused = np.frombuffer(statuses, np.uint8) != Reason.OK.number
             releases = _whole_column(source, "released", rows) > 0
             # For these rows, a list shows what they reserved, asked for or released. That figure is not in `amounts`,
             # so the sums cannot rule their transactions out.

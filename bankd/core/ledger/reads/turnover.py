@@ -197,7 +197,7 @@ class Tally:
             amounts = self._accounts.initial_balances(numbers.start, numbers.stop)
             if any(amounts):
                 times = self._accounts.created_times(numbers.start, numbers.stop)
-                sources, statuses = [OPENING_NUMBER] * len(numbers), bytes([Reason.OK]) * len(numbers)
+                sources, statuses = [OPENING_NUMBER] * len(numbers), bytes([Reason.OK.number]) * len(numbers)
                 self._columns.add(Payments(sources, numbers, amounts, statuses, range(len(numbers)), times))
             yield None
 

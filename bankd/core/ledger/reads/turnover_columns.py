@@ -111,7 +111,7 @@ class TurnoverColumns:
     def add(self, payments: Payments) -> None:
         sources, targets = np.asarray(payments.sources, np.int64), np.asarray(payments.targets, np.int64)
         amounts = np.asarray(payments.amounts, np.int64)
-        has_moved = (np.frombuffer(payments.statuses, np.uint8) == int(Reason.OK)) & (amounts != 0)
+        has_moved = (np.frombuffer(payments.statuses, np.uint8) == Reason.OK.number) & (amounts != 0)
         # Find the interval in which each payment was recorded. The number of an interval is the number of boundaries up
         # to its time, which `searchsorted` counts. Consecutive payments with one timestamp form a *run*, which stores
         # it once.

@@ -96,7 +96,7 @@ def sees_row(within: Within, record: TransferRecord) -> bool:
     return has_target and record.optional.keys().isdisjoint(("up_to", "continues"))
 
 
-def sees_available(within: Within, reason: int | None, source: str, target: str) -> bool:
+def sees_available(within: Within, reason: Reason | None, source: str, target: str) -> bool:
     """Whether the tenant may see the `available` amount of a refused payment between these accounts."""
     return (
         (reason in _ABOUT_SOURCE and source.startswith(within))

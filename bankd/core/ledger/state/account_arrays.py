@@ -161,7 +161,7 @@ class AccountArrays:
 
         A balance may wrap around on the way. It wraps back, because the result is one that the account once had.
         """
-        moved = _view(amounts) * (np.frombuffer(statuses, np.uint8) == int(Reason.OK))
+        moved = _view(amounts) * (np.frombuffer(statuses, np.uint8) == Reason.OK.number)
         _move(_view(balances), np.asarray(sources, np.intp), np.asarray(targets, np.intp), moved)
 
 

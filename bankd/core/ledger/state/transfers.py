@@ -52,6 +52,7 @@ from bankd.core.ledger.state.sparse_column import SparseColumn
 from bankd.core.ledger.state.transfer_index import TransferIndex, add_some
 from bankd.types import (
     DEFAULT_CURRENCY,
+    RECORDED_REASONS,
     REVERSALS_MAX,
     AccountId,
     Currency,
@@ -68,11 +69,11 @@ NO_ACCOUNT: Final = OPENING_NUMBER
 
 # The reasons of rows for which `available` is recorded, and what it is then.
 WITH_AVAILABLE: Final = (
-    int(Reason.INSUFFICIENT_FUNDS),  # what the source had available
-    int(Reason.INVALID_REVERSAL),  # what was left to reverse
-    int(Reason.CEILING_EXCEEDED),  # the target's room below its ceiling, at least 0
-    int(Reason.CHECK_FAILED),  # the value that was found, which may be negative
-    int(Reason.HOLD_EXCEEDED),  # what the hold still had
+    Reason.INSUFFICIENT_FUNDS.number,  # what the source had available
+    Reason.INVALID_REVERSAL.number,  # what was left to reverse
+    Reason.CEILING_EXCEEDED.number,  # the target's room below its ceiling, at least 0
+    Reason.CHECK_FAILED.number,  # the value that was found, which may be negative
+    Reason.HOLD_EXCEEDED.number,  # what the hold still had
 )
 
 # The fewest ids that `add_whole` indexes as a sorted run. A shorter run saves little time, and slows searches down.
@@ -80,7 +81,9 @@ RUN_ROWS_MIN: Final = 16
 
 _OK: Final = int(TransferStatus.COMMITTED_OK)
 _INVALID_ACCOUNT: Final = Reason.INVALID_ACCOUNT
-_REASON_AND_STATUS: Final = {int(reason): (reason, reason.status) for reason in Reason}  # by status byte
+_REASON_AND_STATUS: Final = {
+    number: (reason, reason.status) for number, reason in RECORDED_REASONS.items()
+}  # by status byte
 
 
 class RowsByHold:
@@ -465,7 +468,7 @@ class Transfers:
         record = spilled.record
         names = (record.source, record.target) if record.source or record.target else None
         numbers = (spilled.source, spilled.target)
-        status_byte = int(record.reason)
+        status_byte = record.reason.number
         moment = (record.index, record.time_ns)
         return self._make_record(
             record.tx_id, numbers, names, record.amount, status_byte, moment, record.available, record.optional

@@ -20,7 +20,7 @@ from bankd.server.node.replica_driver.counters import Counters
 from bankd.server.node.replica_driver.node import Node
 from bankd.server.node.replica_driver.view import UNSEEN, holds_status, mesh_status, node_status
 from bankd.status import ClockStatus, ClockVerdict, HoldsStatus, MeshStatus, NodeStatus
-from bankd.types import NodeId, Reason
+from bankd.types import RECORDED_REASONS, NodeId, Reason
 from bankd.wire.methods import Method
 from bankd.wire.tls.chain import Certificate
 
@@ -29,7 +29,9 @@ US_PER_S: Final = 1e6
 NS_PER_S: Final = 1e9
 
 # The reasons for which the ledger refuses a write. OTHER_LEG_REFUSED only follows from another leg's reason.
-CAUSES: Final = tuple(reason for reason in Reason if reason not in (Reason.OK, Reason.OTHER_LEG_REFUSED))
+CAUSES: Final = tuple(
+    reason for reason in RECORDED_REASONS.values() if reason not in (Reason.OK, Reason.OTHER_LEG_REFUSED)
+)
 
 # The gauges that come straight from the status: name, help text, and the function that reads the value.
 GAUGES: Final[tuple[tuple[str, str, Callable[[NodeStatus], float]], ...]] = (

@@ -11,7 +11,7 @@ from bankd.core.ledger.core import Ledger
 from bankd.core.raft.ready import Role, RoleChanged
 from bankd.server.monitoring.histogram import Histogram
 from bankd.status import CurrencySum
-from bankd.types import ROW_MALFORMED, LogIndex, NodeId, Reason
+from bankd.types import RECORDED_REASONS, ROW_MALFORMED, LogIndex, NodeId, Reason
 from bankd.wire.methods import METHODS, Method
 
 RECENT_NS: Final = 5_000_000_000
@@ -97,7 +97,7 @@ class Counters:
         elif isinstance(result, TransfersDone) and result.details:
             rows = [(result.outcomes[row], detail) for row, detail in result.details.items() if not detail.repeated]
             # The statuses from ROW_MALFORMED up (malformed, id conflict) are not recorded, and have no `Reason`.
-            reasons = [detail.reason or Reason(status) for status, detail in rows if status < ROW_MALFORMED]
+            reasons = [detail.reason or RECORDED_REASONS[status] for status, detail in rows if status < ROW_MALFORMED]
         else:
             return
         if reasons:

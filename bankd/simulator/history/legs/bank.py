@@ -62,7 +62,7 @@ class _Decided(NamedTuple):
 
     def essence(self) -> object:
         """Return the details that go into the fingerprint. The id of a leg has none."""
-        return None if self.leg_number else (self.outcome.reason.value, self.outcome.leg, self.outcome.available)
+        return None if self.leg_number else (self.outcome.reason.number, self.outcome.leg, self.outcome.available)
 
 
 class _TooLate(Exception):

@@ -53,7 +53,7 @@ from bankd.simulator.world.plans import words
 from bankd.simulator.world.plans.plan import READ_MODES, Link, NodeTraits, Operation, Plan, Request
 from bankd.simulator.world.plans.transaction_text import QUESTIONS, read_submit, read_values, submit_words, value_words
 from bankd.simulator.world.plans.words import WordInvalid, one_of
-from bankd.types import AccountId, NodeId, ReadMode, TxId
+from bankd.types import AccountId, NodeId, ReadMode, Reason, TxId
 
 P = TypeVar("P", bound=attrs.AttrsInstance)
 
@@ -61,7 +61,7 @@ P = TypeVar("P", bound=attrs.AttrsInstance)
 class PlanInvalid(NodeError):
     """A text is not a plan. The message names the line, and what is wrong with it."""
 
-    reason: ClassVar[str] = "PLAN_INVALID"
+    reason = Reason("PLAN_INVALID")
     exit_code: ClassVar[Exit] = Exit.USAGE
 
 

@@ -232,7 +232,10 @@ def test_batches_of_transfers_spend_no_ended_money(prepare, large_batch_rows, so
     bank.ledger.set_large_batch_rows(large_batch_rows)
     for bank.time_ns, reason in ((END - 1, Reason.OK), (END, Reason.ACCOUNT_EXPIRED)):
         done = bank.submit((f"a{bank.time_ns}", source, "shop", 1), (f"b{bank.time_ns}", "paid", source, 2))
-        assert (list(done.outcomes), bank.status(f"a{bank.time_ns}").reason) == ([reason.status, Reason.OK], reason)
+        assert (list(done.outcomes), bank.status(f"a{bank.time_ns}").reason) == (
+            [reason.status, Reason.OK.status],
+            reason,
+        )
     assert bank.balance("shop") == 1
 
 
