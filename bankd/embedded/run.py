@@ -330,8 +330,8 @@ async def settle(node: Node, clock_ns: Callable[[], int]) -> None:
     node.loop.wake()
     # First wait only until the node can answer a read.
     await _wait_until(node, lambda: True)
-    # The second wait takes at least one more iteration of the node's loop. In that iteration, the leader of a new
-    # cluster raises the cluster version, which enables the newest features.
+    # The second wait takes at least one more iteration of the node's loop. In that iteration, the leader raises
+    # the cluster version of a new or an old bank.
     await _wait_until(node, lambda: _is_up_to_date(node, clock_ns()))
 
 

@@ -526,14 +526,6 @@ NODE_FAULT_CASES = {
         NOT_PAID,
         holds("~a", 100),
     ],
-    "K19 a cluster version that is too low": [
-        then("start", cluster_version_max=1),
-        *FUNDED,
-        then("restart"),
-        (transfer("~a", "~b", 60, "~t", memo="rent"), Refused("FAILED_PRECONDITION", "CLUSTER_VERSION_TOO_LOW")),
-        (PAY_60, {**OK, "repeated": False}),
-        holds("~a", 40),
-    ],
 }
 
 # For both doors. The test also checks that an id keeps its outcome, and that the time of transfers increases with

@@ -15,7 +15,6 @@ from urllib.request import urlopen
 import pytest
 
 from bankd.cli.main import main
-from bankd.client import legs
 from bankd.embedded import open_bank
 from bankd.embedded.folder_socket import dial
 from bankd.errors import BankError, DataDirLocked, Exit, OutcomeUnknown, Unavailable
@@ -143,14 +142,6 @@ def test_twenty_processes_that_create_a_folder_at_once_get_one_bank(tmp_path):
 
 # Other versions
 
-OLDER = """
-import attrs, bankd
-bankd.__version__ = "0.0.9"
-from bankd.embedded import environment
-real = environment.system_environment
-environment.system_environment = lambda: attrs.evolve(real(), cluster_version_max=6)
-"""
-
 RELEASE_CREATES = """
 import sys
 from bankd.embedded import open_bank
@@ -182,19 +173,6 @@ from bankd.server.node.replica_driver.node import Node
 real = Node.hello
 Node.hello = lambda node: attrs.evolve(real(node), version_min=99, version_max=99)
 """
-
-
-@pytest.mark.tools
-def test_older_host_serves_the_calls_that_it_knows_and_is_named_for_the_others(tmp_path):
-    with hosted(tmp_path, OLDER) as host, share(tmp_path) as bank:
-        bank.create_account("ann", initial_balance=5)
-        with pytest.raises(BankError, match=r"bankd 0\.0\.9.*nothing was sent"):
-            bank.submit([legs.open("bob")])
-        host.kill()
-        host.wait()
-        bank.cluster.upgrade()
-        bank.submit([legs.open("bob"), legs.transfer("ann", "bob", 2)])
-        assert balances(bank) == {"ann": 3, "bob": 2}
 
 
 @pytest.mark.tools

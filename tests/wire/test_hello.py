@@ -55,14 +55,15 @@ def test_hello_is_the_same_after_encoding_and_decoding(hello):
 
 
 @pytest.mark.parametrize(
-    ("reads", "version", "expected"), [(1, 1, None), (2, 1, None), (2, 2, None), (1, 2, "PROGRAM_TOO_OLD")]
+    ("reads", "version", "expected"),
+    [(12, 1, None), (12, 12, None), (13, 13, None), (11, 1, "PROGRAM_TOO_OLD"), (12, 13, "PROGRAM_TOO_OLD")],
 )
-def test_node_must_read_the_cluster_version(reads, version, expected):
-    ours = attrs.evolve(N1, cluster_version=version, cluster_version_max=2)
+def test_node_must_read_the_floor_and_the_cluster_version(reads, version, expected):
+    ours = attrs.evolve(N1, cluster_version=version, cluster_version_max=13)
     assert reason(check_program(ours, attrs.evolve(N2, cluster_version_max=reads))) == expected
 
 
-def test_hello_of_the_first_cluster_version_has_the_bytes_of_old_programs():
+def test_hello_of_the_first_cluster_version_omits_both_versions():
     frame = encode_hello(N1)
     assert frame == encode_hello(attrs.evolve(N1, cluster_version=1, cluster_version_max=1))
     assert not any(number in (20, 21) for number in field_numbers(frame))

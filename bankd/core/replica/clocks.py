@@ -15,10 +15,9 @@ date all later transfers, and a clock that is behind would book into a month who
        too few clocks are known to tell          its own clock
 
 4. A leader proposes nothing until it has heard a quorum. That costs no availability, because a commit needs a quorum,
-   too. A peer whose release is too old to report its clock counts as heard.
+   too.
 5. After an election, or after a voter is added, the leader may wait for more voters than a quorum, for one election
-   timeout at most. If the known clocks disagree, it waits for all voters, because one of them may break the tie. If
-   too few clocks are known to tell, because its quorum includes old peers, it waits for the connected voters.
+   timeout at most. If the known clocks disagree, it waits for all voters, because one of them may break the tie.
 6. If the wall clock jumps against the monotonic clock, either it was set, or the machine was suspended while its
    monotonic clock stood still. In the second case all readings are wrong. So the node drops them, and asks again.
 
@@ -123,7 +122,7 @@ class Clocks:
         self._election_timeout_ns = election_timeout_ns
 
         # The peers.
-        self._tells_clock: dict[NodeId, bool] = {}  # for each connected peer, whether it reports its clock
+        self._connected: set[NodeId] = set()
         self._readings: dict[NodeId, Reading] = {}
         self._requests: list[ClockRequest] = []  # the peers' requests that this node has yet to answer
 
@@ -142,12 +141,12 @@ class Clocks:
         self._ask_ns = 0  # when the next requests are due; 0: at the next `update`
         self._due_ns = 0  # when `update` must next judge the clocks and send messages; 0: at its next call
 
-    def connected(self, peer: NodeId, *, tells_clock: bool) -> None:
-        self._tells_clock[peer] = tells_clock
+    def connected(self, peer: NodeId) -> None:
+        self._connected.add(peer)
         self._ask_ns = self._due_ns = 0
 
     def disconnected(self, peer: NodeId) -> None:
-        self._tells_clock.pop(peer, None)
+        self._connected.discard(peer)
         self._due_ns = 0
 
     def elected(self, now_ns: int) -> None:
@@ -229,28 +228,24 @@ class Clocks:
         self._configuration = configuration
         self._own_ns = own_ns
         self._error_ns = own_ns - chosen_offset_ns
-        heard = readings.keys() | {peer for peer, tells_clock in self._tells_clock.items() if not tells_clock}
-        # Step 5: which voters are worth waiting for, by verdict.
-        connected_voters = voters.intersection(self._tells_clock)
-        awaited_by_verdict = {ClockVerdict.DISPUTED: voters, ClockVerdict.UNCHECKED: connected_voters}
-        has_heard_all = heard.issuperset(awaited_by_verdict.get(self._verdict, ()))
-        waits = not has_heard_all and now_ns < self._wait_until_ns
+        heard = set(readings)
+        # Step 5: if the clocks disagree, a voter that was not heard yet may break the tie.
+        waits = self._verdict is ClockVerdict.DISPUTED and not heard >= voters and now_ns < self._wait_until_ns
         self._is_settled = has_quorum(configuration, heard) and not waits
         if self._is_settled:
             self._checked_ns = chosen_offset_ns
 
     def _take_messages(self, now_ns: int) -> tuple[ClockMessage, ...]:
-        # Send only to peers that report their clocks. An older release would close the connection on such a message.
-        node_id, term, tells_clock = self._raft.node_id, self._raft.term, self._tells_clock
+        node_id, term = self._raft.node_id, self._raft.term
         messages: list[ClockMessage] = [
             ClockResponse(request.sender, node_id, term, request.asked_ns, max(self._wall_ns, 0))
             for request in self._requests
-            if tells_clock.get(request.sender)
+            if request.sender in self._connected
         ]
         self._requests.clear()
         if now_ns >= self._ask_ns:
-            voters = sorted(_voters(self._configuration))
-            messages += [ClockRequest(peer, node_id, term, now_ns) for peer in voters if tells_clock.get(peer)]
+            voters = sorted(_voters(self._configuration) & self._connected)
+            messages += [ClockRequest(peer, node_id, term, now_ns) for peer in voters]
             self._ask_ns = now_ns + ASK_NS
         if self._raft.leads and not self._is_settled:
             self._ask_ns = min(self._ask_ns, now_ns + self._election_timeout_ns // ASKS_PER_ELECTION_TIMEOUT)

@@ -26,14 +26,13 @@ import attrs
 from bankd.core.ledger import queries
 from bankd.core.ledger.commands import SubmitTransfers
 from bankd.core.replica.effects import Result
-from bankd.core.versions import CLUSTER_VERSION_FIRST, PERIODS_SINCE
 from bankd.errors import Code, Refusal
 from bankd.simulator.history.records import Balance, Open, OutcomeOf
 from bankd.simulator.world.clocks import MS
 from bankd.simulator.world.context import Context
 from bankd.simulator.world.links import drawn_delay_ns
 from bankd.simulator.world.network import ClientCall, typical_delay_ns
-from bankd.simulator.world.plans.plan import Ask, Move, NetworkOdds, Operation, Request, Submit, first_version_with
+from bankd.simulator.world.plans.plan import Ask, Move, NetworkOdds, Operation, Request, Submit
 from bankd.simulator.world.random import PPM, Stream
 from bankd.simulator.world.recorder import HistoryRecorder
 from bankd.types import LINEARIZABLE, AtLeast, LegKind, LogIndex, NodeId
@@ -138,7 +137,6 @@ class Client:
             self._timeout_ns,
             partial(self._return_answer, attempt_id),
             origin=origin_of(request),
-            version_needed=version_needed(request),
             is_joinable=self._attempts == 1 and _is_joinable(request, is_grpc=self.number % 2 == 1),
         )
         if not self._is_lost():
@@ -223,18 +221,6 @@ def resolved(request: Request, seen_index: LogIndex) -> Request:
     if isinstance(request, Balance | OutcomeOf | Ask) and isinstance(request.mode, AtLeast):
         return attrs.evolve(request, mode=AtLeast(seen_index))
     return request
-
-
-def version_needed(request: Request) -> int:
-    """Return the cluster version that a node must support for this request. Real clients check the node's Hello.
-
-    A client assumes that a node supports either all features of versions 7 to 9, or none of them. So a request with
-    any of them needs version 9, which is PERIODS_SINCE.
-    """
-    if isinstance(request, Submit):
-        return max([PERIODS_SINCE, *map(first_version_with, request.transactions)])
-    needs_newer_version = isinstance(request, Ask) or (isinstance(request, Move) and request.currencies)
-    return PERIODS_SINCE if needs_newer_version else CLUSTER_VERSION_FIRST
 
 
 def origin_of(request: Request) -> bytes:

@@ -7,7 +7,7 @@ A run has three phases:
 - In the safety phase, which lasts until `plan.safety_ns`, faults happen and clients call.
 - In the progress phase, everything is repaired except `plan.stays_down`. Clients finish their calls, and two more
   clients, the *probes*, make a write and a read. The write must be acknowledged within ten election timeouts, and the
-  read by the end (V1). If the cluster version was raised, or the plan asks to raise it, all nodes get the new release.
+  read by the end (V1). If an upgrade was finalized, or the plan asks for that, all nodes get the new release.
 - Then the cluster is idle until every running member has applied all committed entries, and for a few heartbeats more.
   If the plan has an idle time, another node is then asked to lead. It must expire holds although no client writes.
 
@@ -23,7 +23,6 @@ import attrs
 
 from bankd.base.config import Config
 from bankd.base.config.settings import ClusterSection, LimitsSection, NodeSection, RaftSection, StorageSection
-from bankd.core.versions import CLUSTER_VERSION_FIRST, CLUSTER_VERSION_NEWEST
 from bankd.simulator.history.records import Balance, Open, Record
 from bankd.simulator.world.checkers import Checkers, Violation
 from bankd.simulator.world.checkers.progress import HEARTBEATS_PER_CHUNK
@@ -35,7 +34,7 @@ from bankd.simulator.world.machine import Machine
 from bankd.simulator.world.network import Network
 from bankd.simulator.world.operators import VersionOperator
 from bankd.simulator.world.peers import address_of
-from bankd.simulator.world.plans.plan import Operation, Plan, Request
+from bankd.simulator.world.plans.plan import NEW_VERSION, OLD_VERSION, Operation, Plan, Request
 from bankd.simulator.world.random import Stream
 from bankd.simulator.world.recorder import HistoryRecorder
 from bankd.simulator.world.trace import ReplicaTrace
@@ -129,7 +128,6 @@ class Cluster:
                 plan.disk,
                 plan.seed,
                 self.context,
-                is_upgraded=plan.is_upgraded,
             )
             for name in plan.nodes
         }
@@ -147,8 +145,7 @@ class Cluster:
             node.start()
         for client in self.clients:
             client.make_next_call()
-        if plan.members_change or plan.is_upgraded or plan.old_version > CLUSTER_VERSION_FIRST:
-            self._check_connections()
+        self._check_connections()
         queue.run_until(plan.safety_ns)
         self._repair()
         self._finish()
@@ -160,18 +157,18 @@ class Cluster:
     def _repair(self) -> None:
         """Begin the progress phase: end the faults, finish an upgrade, and start the two probe clients.
 
-        An upgrade is finished only if the cluster version has been raised, or the plan asks to raise it. Every node
+        An upgrade is finished only if a log has the new version, or the plan asks to raise the version. Every node
         then gets the new release. If no node stays down, an operator also asks the leader to raise the version.
         """
         plan = self._plan
         context = self.context
         context.network.calm()
-        needs_new_release = plan.raises_version or context.cluster_version > plan.old_version
+        needs_new_release = plan.raises_version or context.cluster_version > OLD_VERSION
         completes_upgrade = plan.is_upgraded and needs_new_release
         for name, node in self.nodes.items():
-            if completes_upgrade and node.version_max < CLUSTER_VERSION_NEWEST:
+            if completes_upgrade and node.version_max < NEW_VERSION:
                 # A node that stays down gets the new release too, because its process may restart by itself.
-                node.install(CLUSTER_VERSION_NEWEST, for_ns=0)
+                node.install(NEW_VERSION, for_ns=0)
             if name not in plan.stays_down:
                 node.repair()
         for watcher in context.watchers:

@@ -10,11 +10,12 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, assert_never
 
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.simulator.world.context import Context
 from bankd.simulator.world.machine import Machine
 from bankd.simulator.world.operators import MemberOperator, VersionOperator
 from bankd.simulator.world.plans.plan import (
+    NEW_VERSION,
+    OLD_VERSION,
     AddNode,
     ClockJump,
     Clog,
@@ -123,9 +124,9 @@ class Faults:
                 if joins:
                     node.join_from_now_on()
             case Upgrade():
-                node.install(CLUSTER_VERSION_NEWEST, for_ns)
+                node.install(NEW_VERSION, for_ns)
             case Downgrade():
-                node.install(self._plan.old_version, for_ns)
+                node.install(OLD_VERSION, for_ns)
             case _:
                 assert_never(fault)
 

@@ -22,7 +22,6 @@ import attrs
 
 from bankd.core.replica.effects import Result
 from bankd.core.replica.events import PeerMessage
-from bankd.core.versions import CLUSTER_VERSION_FIRST
 from bankd.errors import Refusal
 from bankd.simulator.world.clocks import EventQueue
 from bankd.simulator.world.links import Path, drawn_delay_ns
@@ -51,7 +50,6 @@ class ClientCall:
     answer: Callable[[Result], None] = attrs.field(repr=False)
     forwarded: bool = False
     origin: bytes = b""  # This is the encoded Origin that the node adds when it has checked the caller's rights.
-    version_needed: int = CLUSTER_VERSION_FIRST  # The client sends this call only to nodes that support this version.
     is_joinable: bool = False  # The node may join this request with others (`bundles`).
 
 

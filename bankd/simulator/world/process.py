@@ -37,7 +37,6 @@ from bankd.core.replica.events import (
     UpgradeCall,
     WriteCall,
 )
-from bankd.core.versions import HISTORY_SINCE
 from bankd.errors import NodeRemoved, Refusal
 from bankd.server.node.peers.data_loss import end_refill
 from bankd.server.turns.forwarding import LEADER_ONLY, CallCount, ForwardedCalls, check_forwarding
@@ -76,8 +75,6 @@ class Host(Protocol):
     disk: SimDisk
     turn_ns: int
 
-    @property
-    def tells_clock(self) -> bool: ...  # whether it exchanges clock readings with its peers
     def later(self, process: "Process", delay_ns: int, action: Callable[..., None], *arguments: object) -> None: ...
     def disk_later(self, process: "Process", delay_ns: int, action: Callable[..., None]) -> None: ...
     def delete_files(self, paths: Iterable[Path]) -> None: ...
@@ -122,7 +119,7 @@ class Process:
         def ended(peer: NodeId) -> None:
             self._later(0, self.receive, PeerEnded(peer))
 
-        self.peers = Peers(machine.name, opened, replica, believed_starts, ended, tells_clock=machine.tells_clock)
+        self.peers = Peers(machine.name, opened, replica, believed_starts, ended)
         self._machine = machine
         self._context = context
         # `_later(delay_ns, action, *arguments)` schedules a call, which is dropped if this process has ended by then.
@@ -156,8 +153,7 @@ class Process:
             replica, self, self, now_ns=self._now_ns, quiet_ticks_max=ping_interval_ticks(machine.config)
         )
         self._turns.ticks.start(self._now_ns, tick_s(machine.config))
-        if replica.ledger.spilled is not None or replica.versions.newest >= HISTORY_SINCE:
-            self._later(HISTORY_CHECK_NS, self._check_history)
+        self._later(HISTORY_CHECK_NS, self._check_history)
 
     @property
     def _now_ns(self) -> int:

@@ -30,18 +30,20 @@ from bankd.core.ledger.commands import (
 )
 from bankd.core.ledger.queries import BalanceFound, TransferFound
 from bankd.core.replica.effects import ReadDone, Result
-from bankd.core.versions import HOLDS_SINCE
 from bankd.errors import Refusal
 from bankd.simulator.history import records
 from bankd.simulator.history.records import Operation, Record
 from bankd.simulator.reference.bank import for_rules, rows_sent
 from bankd.simulator.reference.values import Leg
-from bankd.simulator.world.plans.plan import Ask, Move, Plan, Request, Submit, first_version_with
+from bankd.simulator.world.plans.plan import Ask, Move, Plan, Request, Submit
 from bankd.types import PAYMENT_KINDS, LegKind, LogIndex, Reason
 
 UNRECORDED: Final = frozenset({"memo", "reference", "value_date", "labels"})
 
 Times = dict[LogIndex, int]
+# The kinds of legs, and the values of legs, that make outcomes depend on the time.
+TIMED_KINDS: Final = frozenset({LegKind.HOLD, LegKind.EXTEND, LegKind.CAPTURE, LegKind.RELEASE, LegKind.CLOSE_PERIOD})
+TIMED_VALUES: Final = frozenset({"velocity", "spend_until"})
 
 
 class HistoryRecorder:
@@ -53,10 +55,9 @@ class HistoryRecorder:
         # `unforced` has the accounts that the caller does not manage, which a history cannot express.
         self._is_recording = not any(submit.unforced for submit in submits)
         self._unrecorded = UNRECORDED if submits else UNRECORDED | {"reverses"}
-        versions = {first_version_with(transaction) for submit in submits for transaction in submit.transactions}
-        # Holds, velocity limits and periods depend on the time. A run that may have them records each entry's time.
-        self._needs_times = max(versions, default=0) >= HOLDS_SINCE
-        legs = (leg for submit in submits for transaction in submit.transactions for leg in transaction.legs)
+        legs = [leg for submit in submits for transaction in submit.transactions for leg in transaction.legs]
+        # A run whose legs may depend on the time records each entry's time.
+        self._needs_times = any(leg.kind in TIMED_KINDS or leg.values.keys() & TIMED_VALUES for leg in legs)
         self._needs_value_dates = any(leg.kind is LegKind.CLOSE_PERIOD for leg in legs)
         # This maps the number of a call in progress to its positions in the history: one for each transaction.
         self._positions: dict[int, range] = {}

@@ -200,10 +200,13 @@ def stated_header_bytes(data: bytes) -> int:
     return min(int(size), HEADER_BYTES_MAX)
 
 
-def decode_header(data: bytes, path: Path, cluster_id: ClusterId | None) -> tuple[SnapshotHeader, bytes]:
+def decode_header(
+    data: bytes, path: Path, cluster_id: ClusterId | None, version_max: int = CLUSTER_VERSION_NEWEST
+) -> tuple[SnapshotHeader, bytes]:
     """Decode the header at the beginning of `data`, which was read from `path`. Return it together with its raw bytes.
 
-    With `cluster_id` None, a snapshot of any cluster is accepted.
+    With `cluster_id` None, a snapshot of any cluster is accepted. `version_max` is the newest cluster version that the
+    caller reads.
 
     Raises:
       SnapshotDamaged: the header is damaged.
@@ -218,7 +221,9 @@ def decode_header(data: bytes, path: Path, cluster_id: ClusterId | None) -> tupl
     cluster_version = file_format - 1
     if cluster_version < CLUSTER_VERSION_FIRST:
         raise DataDirForeign(f"{path} has format {file_format}, which no released program wrote")
-    check_version(path, cluster_version, CLUSTER_VERSION_NEWEST)
+    if cluster_version > version_max:
+        known = f"this program knows formats up to {version_max + 1}"
+        raise SnapshotTooNew(f"{path} has format {file_format}, {known}: start a newer bankd")
     *_, found_id, index, term, time_ns, commands_bytes, digest = _HEADER.unpack_from(encoded)
     if cluster_id is not None and found_id != cluster_id:
         raise DataDirForeign(
@@ -244,13 +249,6 @@ def decode_header(data: bytes, path: Path, cluster_id: ClusterId | None) -> tupl
 
 class SnapshotTooNew(DataDirForeign):
     """The header of a snapshot is sound, and names a format that this program does not read."""
-
-
-def check_version(path: Path, cluster_version: int, version_max: int) -> None:
-    """Raise SnapshotTooNew if a program that reads cluster versions up to `version_max` cannot read this snapshot."""
-    if cluster_version > version_max:
-        known = f"this program knows formats up to {version_max + 1}"
-        raise SnapshotTooNew(f"{path} has format {cluster_version + 1}, {known}: start a newer bankd")
 
 
 def encode_footer(footer: Footer) -> bytes:

@@ -23,6 +23,7 @@ import zstandard
 
 from bankd.core.ledger.spilled import HistoryFile
 from bankd.core.raft.messages import SnapshotRef
+from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.storage.files.damage import damaged, pread_or_damaged
 from bankd.storage.files.disk import BytesFile, Disk, DiskFile
 from bankd.storage.snapshots.format import (
@@ -72,13 +73,16 @@ class SnapshotReader:
         file: DiskFile | BytesFile,
         cluster_id: ClusterId | None,
         open_history: OpenHistory | None = None,
+        version_max: int = CLUSTER_VERSION_NEWEST,
     ) -> None:
         """Take over an open file; see `open`. With `cluster_id` None, a snapshot of any cluster is accepted."""
         self.path = path
         self._file = file
         self._open_history = open_history
         size = file.size()
-        self.header, self._encoded_header = decode_header(self.pread(HEADER_BYTES_MAX, 0), path, cluster_id)
+        self.header, self._encoded_header = decode_header(
+            self.pread(HEADER_BYTES_MAX, 0), path, cluster_id, version_max
+        )
         self.is_stream = bool(self.header.files) and self._holds_history(size)
         self.own_bytes = size - self.header.history_bytes if self.is_stream else size  # without its history files
         self._end = self.own_bytes - FOOTER_BYTES  # where the chunks end and the footer begins
@@ -89,7 +93,9 @@ class SnapshotReader:
         return not ends_with_footer(self.pread(FOOTER_BYTES, max(size - FOOTER_BYTES, 0)))
 
     @classmethod
-    def open(cls, disk: Disk, path: Path, cluster_id: ClusterId) -> "SnapshotReader":
+    def open(
+        cls, disk: Disk, path: Path, cluster_id: ClusterId, version_max: int = CLUSTER_VERSION_NEWEST
+    ) -> "SnapshotReader":
         """Open a snapshot, and verify its header and footer. The chunks between them are not verified yet.
 
         Raises:
@@ -99,7 +105,7 @@ class SnapshotReader:
         """
         file = disk.open(path)
         try:
-            return cls(path, file, cluster_id)
+            return cls(path, file, cluster_id, version_max=version_max)
         except BaseException:
             file.close()
             raise

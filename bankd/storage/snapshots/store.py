@@ -26,14 +26,14 @@ import attrs
 from bankd.core.ledger.spilled import HistoryFile
 from bankd.core.raft.messages import SnapshotRef
 from bankd.core.versions import CLUSTER_VERSION_NEWEST, HISTORY_SINCE
-from bankd.errors import DataDirForeign, DiskFailed
+from bankd.errors import DiskFailed
 from bankd.storage.files.damage import SnapshotDamaged, damaged
 from bankd.storage.files.disk import Disk
 from bankd.storage.files.file_names import DRAFT, HISTORY, TEMPORARY_SUFFIX
 from bankd.storage.files.pending_file import PendingFile, require_room
 from bankd.storage.history.store import HistoryStore
 from bankd.storage.install_data_dir import refuse_older_programs
-from bankd.storage.snapshots.format import SnapshotHeader, check_version, file_name, log_position_in
+from bankd.storage.snapshots.format import SnapshotHeader, file_name, log_position_in
 from bankd.storage.snapshots.reader import SnapshotReader
 from bankd.storage.snapshots.writer import IncomingHistory, IncomingSnapshot, SnapshotWriter
 from bankd.types import ClusterId, LogIndex, Term
@@ -234,13 +234,7 @@ class SnapshotStore:
         return draft
 
     def _open(self, path: Path) -> SnapshotReader:
-        reader = SnapshotReader.open(self._disk, path, self.cluster_id)
-        try:
-            check_version(path, reader.header.cluster_version, self._version_max)
-        except DataDirForeign:
-            reader.close()
-            raise
-        return reader
+        return SnapshotReader.open(self._disk, path, self.cluster_id, self._version_max)
 
     def _register_file(self, name: str) -> None:
         """Check the header and footer of a snapshot file, and record it as either usable or damaged."""

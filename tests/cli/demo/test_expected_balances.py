@@ -5,7 +5,6 @@ import pytest
 
 from bankd.cli.demo.expected_balances import SAMPLE_ACCOUNTS, ExpectedBalances, sample_balances
 from bankd.client import SyncBankClient
-from bankd.core.versions import HOLDS_SINCE
 from bankd.types import TransferStatus
 from tests.client.fake_server import FakeServer
 
@@ -13,7 +12,6 @@ from tests.client.fake_server import FakeServer
 @pytest.fixture
 def client():
     with FakeServer() as server, SyncBankClient(server.address) as client:
-        server.reads = HOLDS_SINCE
         yield client
 
 

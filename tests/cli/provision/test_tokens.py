@@ -33,11 +33,10 @@ def test_teller_without_accounts_has_a_warning(capsys):
     assert "warning: web has no accounts" in capsys.readouterr().err
 
 
-def test_new_manager_comes_with_its_two_dangers(capsys):
+def test_new_manager_comes_with_a_warning(capsys):
     assert main(["token", "add", "risk", "--role", "manager", "--prefix", "shop-"]) == 0
     notes = capsys.readouterr().err
     assert "can create money" in notes
-    assert "bankctl cluster upgrade" in notes
     assert parse_callers(FILE.read_text(), "").by_name["risk"].rights == Rights(Role.MANAGER, prefixes=("shop-",))
 
 

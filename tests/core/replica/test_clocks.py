@@ -4,7 +4,7 @@ import pytest
 
 from bankd.core.raft.messages import Configuration
 from bankd.core.replica.clocks import ASK_NS, READING_NS_MAX, ClockResponse, Reading, judge
-from bankd.core.replica.events import ChangeCall, PeerConnected, PeerUnreachable, Received
+from bankd.core.replica.events import ChangeCall, PeerUnreachable, Received
 from bankd.status import ClockStatus, Newcomer
 from tests.core.replica.group import ELECTION_TICKS, ELECTION_TIMEOUT_NS, N1, N2, N3, N4, NEVER_NS, Group, calls, create
 
@@ -155,38 +155,6 @@ def test_clock_of_a_leader_that_has_just_died_still_counts_and_later_does_not():
     assert write(group, N2) == 0
     wait(group, READING_NS_MAX)
     assert leader.clock_status.verdict == "disputed"
-
-
-def test_leader_among_old_programs_uses_its_own_clock_and_sends_them_nothing_new():
-    group = with_clocks(n1=YEAR)
-    for peer in (N2, N3):
-        group.replicas[N1].step(PeerConnected(peer, 1, tells_clock=False), 0)
-    assert group.carry_out(N1).send_now == ()
-    leader = group.elect(N1)
-    assert write(group) == YEAR
-    assert leader.clock_status.verdict == "unchecked"
-    group.now_ns += ASK_NS
-    group.wall_ns += ASK_NS
-    [request] = [message for message in group.carry_out(N2).send_now if message.to == N1]
-    leader.step(Received(request), group.now_ns)
-    assert group.carry_out(N1).send_now == ()
-
-
-def test_old_program_in_the_quorum_does_not_let_a_jump_of_the_leaders_clock_date_an_entry():
-    group = with_clocks()
-    group.replicas[N1].step(PeerConnected(N3, 1, tells_clock=False), 0)
-    group.elect(N1)
-    group.clocks[N1] = YEAR
-    assert write(group) == 0
-
-
-def test_leader_beside_an_old_program_waits_one_election_timeout_for_a_connected_voter_that_is_silent():
-    group = with_clocks(cut=[N2])
-    group.replicas[N1].step(PeerConnected(N3, 1, tells_clock=False), 0)
-    leader = group.elect(N1)
-    assert write(group) is None
-    wait(group, ELECTION_TIMEOUT_NS)
-    assert leader.ledger.last_time_ns == group.wall_ns
 
 
 def test_leader_proposes_nothing_before_it_has_heard_the_clocks_of_a_quorum():

@@ -6,6 +6,7 @@ from bankd.core.ledger.commands import AccountCreated
 from bankd.core.raft.messages import EntryType
 from bankd.core.replica.events import ChangeCall, PeerUnreachable, SnapshotCall, UpgradeCall, WriteCall
 from bankd.core.replica.waiting_calls import CALLS_MAX, REPORT_NS
+from bankd.core.versions import CLUSTER_VERSION_FLOOR
 from bankd.errors import UnknownEntryVersion
 from bankd.status import ClusterVersion, Newcomer
 from bankd.wire.entries import decode_batch, decode_configuration
@@ -24,8 +25,10 @@ from tests.core.replica.group import (
     refusal,
 )
 
-NEW = dict.fromkeys((*NAMES, N4), 2)
-ONE_OLD = {**NEW, N3: 1}
+FLOOR = CLUSTER_VERSION_FLOOR
+NEXT = FLOOR + 1  # of a pretend next release
+NEW = dict.fromkeys((*NAMES, N4), NEXT)
+ONE_OLD = {**NEW, N3: FLOOR}
 
 
 def led(reads=NEW, *, waiting=()):
@@ -59,7 +62,7 @@ def versions(group):
 def entry_versions(group, name=N1):
     """The version of each entry with commands, on a node's disk."""
     bodies = [entry.body for entry in group.entries_of(name) if entry.type is EntryType.COMMANDS]
-    return [decode_batch(body, 2).version for body in bodies]
+    return [decode_batch(body, NEXT + 1).version for body in bodies]
 
 
 def same_state(group, leader=N1):
@@ -83,12 +86,12 @@ def test_call_is_answered_when_the_raise_is_committed_and_repeats_harmlessly():
     upgrade(group)
     assert "upgrade" not in group.answers
     group.settle()
-    assert group.answers["upgrade"] == ClusterVersion(2, 4)
+    assert group.answers["upgrade"] == ClusterVersion(NEXT, 4)
     upgrade(group, "again")
-    assert group.answers["again"] == ClusterVersion(2, 4)
+    assert group.answers["again"] == ClusterVersion(NEXT, 4)
     group.write(N1, "after", create("c"))
     group.settle()
-    assert entry_versions(group) == [1, 1, 2]
+    assert entry_versions(group) == [FLOOR, FLOOR, NEXT]
     assert same_state(group)
 
 
@@ -96,7 +99,7 @@ def test_call_is_answered_when_the_raise_is_committed_and_repeats_harmlessly():
     ("reads", "silent", "expected"),
     [
         (ONE_OLD, None, ("PROGRAM_TOO_OLD", "n3")),
-        ({**NEW, N2: 1, N3: 1}, None, ("PROGRAM_TOO_OLD", "n2,n3")),
+        ({**NEW, N2: FLOOR, N3: FLOOR}, None, ("PROGRAM_TOO_OLD", "n2,n3")),
         (NEW, N2, ("MEMBER_NOT_CONNECTED", "n2")),
     ],
 )
@@ -106,7 +109,7 @@ def test_upgrade_is_refused_unless_every_member_reads_the_new_version(reads, sil
         group.step(N1, PeerUnreachable(silent))
     upgrade(group)
     assert reason(group, "upgrade") == expected
-    assert group.replicas[N1].raft.configuration.version == 1
+    assert group.replicas[N1].raft.configuration.version == FLOOR
 
 
 def test_answer_names_the_committed_configuration_while_a_later_one_waits_for_its_commit():
@@ -114,7 +117,7 @@ def test_answer_names_the_committed_configuration_while_a_later_one_waits_for_it
     group.step(N1, calls(ChangeCall("remove", (), frozenset({N3}), False, {}, NEVER_NS)))
     assert group.replicas[N1].raft.configuration_index == 4
     upgrade(group, "again")
-    assert group.answers["again"] == ClusterVersion(2, 3)
+    assert group.answers["again"] == ClusterVersion(NEXT, 3)
 
 
 def test_call_is_not_left_waiting_without_a_quorum_and_the_number_of_calls_is_limited():  # B1
@@ -129,21 +132,21 @@ def test_call_is_not_left_waiting_without_a_quorum_and_the_number_of_calls_is_li
 
 
 def test_leader_of_a_new_cluster_raises_the_version_before_the_first_write():
-    group = Group(reads=dict.fromkeys(NAMES, 2))
+    group = Group(reads=NEW, version=1)
     group.connect()
     group.elect(N1)
     group.write(N1, "first", create("a", 100))
     group.settle()
-    assert entry_versions(group) == [2]
+    assert entry_versions(group) == [NEXT]
     assert isinstance(group.answers["first"], AccountCreated)
 
 
 def test_leader_of_a_new_cluster_waits_for_its_members_and_not_beyond_the_first_write():
-    for reads, is_early, expected in ((NEW, False, 2), (ONE_OLD, False, 1), (NEW, True, 1)):
-        group = Group(reads={name: reads[name] for name in NAMES})
+    for reads, is_early, expected in ((NEW, False, NEXT), (ONE_OLD, False, FLOOR), (NEW, True, FLOOR)):
+        group = Group(reads={name: reads[name] for name in NAMES}, version=1)
         group.elect(N1)
         group.pass_ticks(N1, 3)
-        assert versions(group)[N1] == 1, "no member is connected"
+        assert versions(group)[N1] == FLOOR, "no member is connected"
         if is_early:
             group.write(N1, "first", create("a", 100))
             group.settle()
@@ -152,37 +155,27 @@ def test_leader_of_a_new_cluster_waits_for_its_members_and_not_beyond_the_first_
         assert versions(group) == dict.fromkeys(NAMES, expected), (reads, is_early)
 
 
-def test_leader_of_a_new_cluster_waits_for_no_member_that_must_read_the_version():
-    group = Group(reads=dict.fromkeys(NAMES, 3), version_of_all=2)
-    group.elect(N1)
-    group.pass_ticks(N1, 3)
-    assert versions(group)[N1] == 2, "no member is connected"
-    group.connect()
-    group.pass_ticks(N1, 3)
-    assert versions(group)[N1] == 3
-
-
 def test_leader_of_a_new_cluster_that_waits_for_a_member_can_lose_its_leadership():
-    group = Group(reads=dict.fromkeys(NAMES, 2))
+    group = Group(reads=NEW, version=1)
     group.cut = {N3}
     group.elect(N1)
     group.connect()
     group.cut = {N2, N3}
     group.pass_ticks(N1, 2 * ELECTION_TICKS)
     assert not group.replicas[N1].leads
-    assert versions(group)[N1] == 1
+    assert versions(group)[N1] == FLOOR
 
 
 def test_cluster_of_the_version_before_the_newest_is_raised_by_one():
     """The last one that each program reads counts, and no version is special."""
     group = raised(led())
     for name in NAMES:
-        group.restart(name, reads=3)
+        group.restart(name, reads=NEXT + 1)
     group.elect(N1)
     group.connect()
     upgrade(group, "next")
     group.settle()
-    assert group.answers["next"].version == 3
+    assert group.answers["next"].version == NEXT + 1
     group.write(N1, "after", create("c"))
     group.settle()
     assert same_state(group)
@@ -195,38 +188,18 @@ def test_waiting_writes_are_decoded_again_after_a_raise():
     """The leader applies what it decoded; the others decode the entry."""
     group = led()
     command = create("b", 5)
-    read_as_version_1 = WriteCall("w", create("read otherwise"), raw_of(command), NEVER_NS, version=1)
-    group.step(N1, calls(UpgradeCall("upgrade", NEVER_NS), read_as_version_1))
+    read_before = WriteCall("w", create("read otherwise"), raw_of(command), NEVER_NS, version=FLOOR)
+    group.step(N1, calls(UpgradeCall("upgrade", NEVER_NS), read_before))
     group.settle()
-    assert entry_versions(group) == [1, 2]
+    assert entry_versions(group) == [FLOOR, NEXT]
     assert same_state(group)
-
-
-def test_leader_that_went_back_to_its_old_program_commits_a_raise_and_all_apply_the_same():
-    """n3 went back between the check and the commit.
-
-    It ignores the version, and writes entries of version 1 after the raise.
-    """
-    group = led()
-    upgrade(group)
-    group.settle()
-    group.cut = {N1}
-    group.restart(N3, reads=1)
-    group.elect(N3)
-    group.write(N3, "old", create("b"))
-    group.step(N3, calls(ChangeCall("remove", (), frozenset({N1}), False, {}, NEVER_NS)))
-    group.settle()
-    group.pass_ticks(N3, 3)
-    assert entry_versions(group, N2) == [1, 1]
-    assert versions(group)[N2] == 2, "the configuration that n3 wrote has no version"
-    assert group.replicas[N2].ledger.digest == group.replicas[N3].ledger.digest
 
 
 def test_program_that_does_not_read_the_version_ends_at_the_first_entry_of_it():  # K14
     group = raised(led())
-    group.restart(N3, reads=1)
+    group.restart(N3, reads=FLOOR)
     group.write(N1, "new", create("b"))
-    with pytest.raises(UnknownEntryVersion, match="reads versions up to 1: start this node with a newer bankd"):
+    with pytest.raises(UnknownEntryVersion, match=f"reads versions up to {FLOOR}: start this node with a newer bankd"):
         group.pass_ticks(N1, 3)
 
 
@@ -239,8 +212,8 @@ def test_snapshot_has_the_version_at_its_index():
     raised(group)
     group.step(N2, calls(SnapshotCall("after", 0, NEVER_NS)))
     [before], [after] = group.snapshots_due[N1], group.snapshots_due[N2]
-    assert (before.version, after.version) == (1, 2)
-    assert decode_configuration(after.configuration)[0].version == 2
+    assert (before.version, after.version) == (FLOOR, NEXT)
+    assert decode_configuration(after.configuration)[0].version == NEXT
 
 
 # Members
@@ -248,6 +221,6 @@ def test_snapshot_has_the_version_at_its_index():
 
 def test_node_with_an_old_program_is_not_added_after_the_raise():
     group = raised(led(waiting=[N4]))
-    old = Newcomer(N4, "n4:1", identity=4, cluster_version_max=1)
+    old = Newcomer(N4, "n4:1", identity=4, cluster_version_max=FLOOR)
     group.step(N1, calls(ChangeCall("add", (old,), frozenset(), False, {}, NEVER_NS)))
     assert reason(group, "add") == ("PROGRAM_TOO_OLD", "n4")

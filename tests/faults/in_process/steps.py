@@ -2,11 +2,14 @@
 
 import trio
 
+from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.simulator.history.records import Moved, Opened
 from bankd.testing.in_process.world import ELECTION_TIMEOUT_S
 from bankd.types import NodeId
 
 FILE_ROWS = 8
+# The newest cluster version of this release, and of a pretend next one with the same formats.
+OLD, NEW = CLUSTER_VERSION_NEWEST, CLUSTER_VERSION_NEWEST + 1
 
 
 def spilled_rows(node):

@@ -5,7 +5,6 @@ from unittest.mock import patch
 import pytest
 import trio
 
-from bankd.core.versions import CLUSTER_VERSION_NEWEST, HISTORY_SINCE
 from bankd.errors import BankError, DiskFailed, IdConflict
 from bankd.server.node.replica_driver import snapshots, stalls
 from bankd.server.node.replica_driver.view import node_status
@@ -19,7 +18,7 @@ from bankd.storage.replica.history_reads import read_history
 from bankd.storage.replica.jobs import long_pause
 from bankd.types import NodeId
 from tests.faults.in_process.harness.client import open_two
-from tests.faults.in_process.steps import FILE_ROWS, install, pay, spilled_rows, wait_spilled
+from tests.faults.in_process.steps import FILE_ROWS, pay, spilled_rows, wait_spilled
 
 N1, N2, N3 = map(NodeId, ("n1", "n2", "n3"))
 
@@ -182,21 +181,6 @@ async def test_restarted_nodes_know_what_is_in_files(cluster, faults, client):
     await cluster.start()
     await cluster.wait_leader()
     await require_whole_history(client, 30)
-
-
-@pytest.mark.faults
-@pytest.mark.world(reads=HISTORY_SINCE - 1, snapshot_every=6, history_file_rows=FILE_ROWS)
-async def test_old_transfers_move_to_files_after_the_cluster_version_was_raised(cluster, client):
-    await open_two(client)
-    await pay(client, 30)
-    for name in cluster.node_ids:
-        await install(cluster, CLUSTER_VERSION_NEWEST, name)
-        await pay(client, 1, first=30 + cluster.node_ids.index(name))
-    assert files_of(cluster) == []
-    await client.bank.cluster.upgrade(timeout_s=10.0)
-    await pay(client, 12, first=33)
-    await wait_spilled(cluster, 4 * FILE_ROWS)
-    await require_whole_history(client, 45)
 
 
 @pytest.mark.faults

@@ -6,6 +6,7 @@ import trio
 
 from bankd.core.gossip.messages import Ack, Claim, GossipMessage, MemberRole, MemberState, PingRequest
 from bankd.core.gossip.options import SECOND
+from bankd.core.versions import CLUSTER_VERSION_FLOOR
 from bankd.errors import HandshakeRefused, JoinRefused
 from bankd.server.node.replica_driver.loop import monotonic_ns
 from bankd.server.node.replica_driver.view import mesh_status, node_status
@@ -201,7 +202,14 @@ async def test_node_with_the_name_of_another_is_refused_with_a_reason_and_create
 
 def hello_of(world, name="n4", directory_id=4):
     cluster_id = world.running()[0].identity.cluster_id
-    return Hello(PeerRole.MESH, CLUSTER, cluster_id, NodeId(name), DirectoryId(directory_id))
+    return Hello(
+        PeerRole.MESH,
+        CLUSTER,
+        cluster_id,
+        NodeId(name),
+        DirectoryId(directory_id),
+        cluster_version_max=CLUSTER_VERSION_FLOOR,
+    )
 
 
 def message(world, *claims, cluster_id=None, body=Ack(1)):  # noqa: B008 (frozen)

@@ -9,7 +9,6 @@ import pytest
 import trio
 
 from bankd.client import NO_FLOOR, AtMost, Prefix, legs
-from bankd.core.versions import CLUSTER_VERSION_NEWEST, SPENDING_SINCE, WATERFALLS_SINCE
 from bankd.errors import (
     AccountExpired,
     DeadlineExceeded,
@@ -26,7 +25,7 @@ from bankd.testing.in_process.host import EPOCH_NS
 from bankd.testing.in_process.world import ELECTION_TIMEOUT_S, Settings, address_of
 from bankd.types import LegKind
 from tests.faults.in_process.harness.world import World, run
-from tests.faults.in_process.steps import N1, N2, N3, install
+from tests.faults.in_process.steps import N1, N2, N3, NEW, OLD, install
 
 S = 10**9
 ANN = Prefix("ann:")
@@ -263,14 +262,8 @@ def test_spends_and_refunds_that_race_under_faults_keep_the_order_of_the_sources
 # The upgrade
 
 
-async def reasons_of_refusal(bank, writes):
-    return {(await bank.try_submit(steps, tx_id=tx_id)).error.reason for tx_id, steps in writes.items()}
-
-
 @pytest.mark.faults
-def test_chains_and_ends_are_refused_until_the_raise_and_then_kept_beside_the_old_history_files():
-    old, new = SPENDING_SINCE - 1, CLUSTER_VERSION_NEWEST
-
+def test_chains_and_ends_are_kept_beside_the_history_files_from_before_an_upgrade():
     async def scenario(world):
         await world.start()
         writes = {
@@ -286,13 +279,11 @@ def test_chains_and_ends_are_refused_until_the_raise_and_then_kept_beside_the_ol
                 await bank.submit([legs.transfer("a", "revenue", 1, up_to=True)], tx_id=f"old {number}")
             await bank.cluster.snapshot(endpoint=address_of(N1))
             old_files = world.node(N1).replica.ledger.spilled.files
-            assert await reasons_of_refusal(bank, writes) == {"PROGRAM_TOO_OLD"}
-            await install(world, new)
-            assert await reasons_of_refusal(bank, writes) == {"CLUSTER_VERSION_TOO_LOW"}
+            await install(world, NEW)
             await bank.cluster.snapshot(endpoint=address_of(N1))
-            await install(world, old, N1)  # A node can still go back, also with a snapshot of the new program.
-            await install(world, new, N1)
-            assert (await bank.cluster.upgrade(timeout_s=10.0)).version == new
+            await install(world, OLD, N1)  # A node can still go back, also with a snapshot of the new program.
+            await install(world, NEW, N1)
+            assert (await bank.cluster.upgrade(timeout_s=10.0)).version == NEW
             for tx_id, steps in writes.items():
                 assert not (await bank.submit(steps, tx_id=tx_id)).repeated
             for name in (N1, N2):  # n3 applies its whole log again
@@ -310,12 +301,11 @@ def test_chains_and_ends_are_refused_until_the_raise_and_then_kept_beside_the_ol
             assert set(old_files) < set(world.node(N1).replica.ledger.spilled.files)
             await have_equal_states(world, bank)
 
-    run(World(Settings(reads=old, history_file_rows=4)), scenario)
+    run(World(Settings(history_file_rows=4)), scenario)
 
 
 @pytest.mark.faults
-def test_waterfalls_and_caps_are_refused_until_the_raise_and_then_outlast_a_restart():
-    old, new = WATERFALLS_SINCE - 1, CLUSTER_VERSION_NEWEST
+def test_waterfalls_and_caps_outlast_an_upgrade_and_a_restart():
     writes = {
         "repay": legs.waterfall("a", ["debt", "b"], 9),
         "spend": legs.spend([AtMost("b", 0), "a"], "revenue", 5),
@@ -329,13 +319,11 @@ def test_waterfalls_and_caps_are_refused_until_the_raise_and_then_outlast_a_rest
             await bank.submit(
                 [*map(legs.open, ("b", "revenue")), legs.open("a", floor=-99), legs.open("debt", ceiling=4)]
             )
-            assert await reasons_of_refusal(bank, writes) == {"PROGRAM_TOO_OLD"}
-            await install(world, new)
-            assert await reasons_of_refusal(bank, writes) == {"CLUSTER_VERSION_TOO_LOW"}
+            await install(world, NEW)
             await bank.cluster.snapshot(endpoint=address_of(N1))
-            await install(world, old, N1)
-            await install(world, new, N1)
-            assert (await bank.cluster.upgrade(timeout_s=10.0)).version == new
+            await install(world, OLD, N1)
+            await install(world, NEW, N1)
+            assert (await bank.cluster.upgrade(timeout_s=10.0)).version == NEW
             first = [await bank.submit(steps, tx_id=tx_id) for tx_id, steps in writes.items()]
             assert [[leg.held or leg.amount for leg in done.legs] for done in first] == [[4, 5], [0, 5], [0, 5]]
             for name in (N1, N2, N3):
@@ -346,4 +334,4 @@ def test_waterfalls_and_caps_are_refused_until_the_raise_and_then_outlast_a_rest
             await world.wait_leader()
             assert [await bank.submit(steps, tx_id=tx_id) for tx_id, steps in writes.items()] == first
 
-    run(World(Settings(reads=old, history_file_rows=4)), scenario)
+    run(World(Settings(history_file_rows=4)), scenario)

@@ -3,18 +3,29 @@
 import pytest
 import trio
 
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
-from bankd.errors import BankError, JoinRefused
+from bankd.client.core import cluster_calls
+from bankd.core.versions import later_fields
+from bankd.errors import BankError, JoinRefused, UnknownEntryVersion
+from bankd.pb.bank_pb2 import TransferRequest
 from bankd.server.node.replica_driver.view import node_status
 from bankd.simulator.history.records import Moved, Opened, Refused
 from bankd.testing.in_process.world import ELECTION_TIMEOUT_S, address_of
+from bankd.wire import schemas
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import decode_refusal
-from tests.faults.in_process.steps import N1, N2, N3, N4, install
+from tests.faults.in_process.steps import N1, N2, N3, N4, NEW, OLD, install
+from tests.server.node.admission.protected import reason
 
-OLD, NEW = 1, CLUSTER_VERSION_NEWEST  # the cluster versions that a program reads
+pytestmark = pytest.mark.faults
 
-pytestmark = [pytest.mark.world(reads=OLD), pytest.mark.faults]
+
+@pytest.fixture
+def memos_are_new(monkeypatch):
+    """Pretend that the next cluster version adds the memo of a transfer."""
+    fields = {"bank.v1.TransferRequest.memo": NEW, "bank.v1.SubmitTransfersRequest.memos": NEW}
+    monkeypatch.setattr(schemas, "later_fields", lambda version: fields if version == OLD else later_fields(version))
+    monkeypatch.setattr(schemas, "_OLDER_VERSIONS", range(1, NEW))
+    monkeypatch.setitem(schemas._LATER_FIELDS, OLD, schemas._later_fields_by_number(OLD))
 
 
 async def open_accounts(client):
@@ -24,6 +35,11 @@ async def open_accounts(client):
 
 async def pay(client):
     assert isinstance(await client.move("a", "b", 1, timeout_s=10.0), Moved)
+
+
+def transfer_with_memo(memo):
+    request = TransferRequest(to={"id": "b"}, amount=1, client_tx_id={"id": "t"}, memo=memo, **{"from": {"id": "a"}})
+    return Method.TRANSFER, request.SerializeToString()
 
 
 def versions(cluster):
@@ -47,9 +63,10 @@ async def test_nodes_are_upgraded_and_taken_back_one_by_one_until_the_version_is
     await cluster.wait_until(lambda: versions(cluster) == {NEW})
 
 
-@pytest.mark.world(reads=NEW - 1)
 @pytest.mark.parametrize("dry_run", [False, True])
-async def test_upgrade_is_refused_while_a_node_with_an_old_program_leads(cluster, client, dry_run):
+async def test_upgrade_is_refused_while_a_node_with_an_old_program_leads(cluster, client, monkeypatch, dry_run):
+    monkeypatch.setattr(cluster_calls, "CLUSTER_VERSION_NEWEST", NEW)  # The client is of the next release.
+
     async def refusal():
         with pytest.raises(BankError) as refused:
             await client.bank.cluster.upgrade(dry_run=dry_run, timeout_s=10.0)
@@ -107,10 +124,10 @@ async def test_new_node_with_an_old_program_is_turned_away_after_the_raise(clust
     late = await cluster.join("n5", N1, reads=OLD, may_fail=True)
     await late.stopped.wait()
     assert isinstance(late.failure, JoinRefused)
-    assert f"reads cluster versions up to {OLD}, and this cluster has version {NEW}" in str(late.failure)
+    assert f"reads cluster versions up to {OLD}, and this cluster needs version {NEW}" in str(late.failure)
 
 
-@pytest.mark.world(snapshot_every=4, reads=OLD)
+@pytest.mark.world(snapshot_every=4)
 async def test_node_knows_the_version_again_from_its_snapshot_or_from_the_leader(cluster, client):
     """The newest snapshot is from before the raise at first, and from after it later."""
     await open_accounts(client)
@@ -163,25 +180,25 @@ async def test_call_that_the_leader_does_not_know_is_not_passed_on(cluster):
     assert (refusal.reason, refusal.metadata["nodes"]) == ("PROGRAM_TOO_OLD", leader)
 
 
-async def test_leader_with_an_old_program_loses_the_others_when_a_raise_is_committed(cluster, client):
+async def test_leader_with_an_old_program_stops_when_a_raise_is_committed(cluster, client):
     """It went back between the check and the commit."""
     await open_accounts(client)
     old, new = await cluster.wait_leader(), cluster.followers()
     await install(cluster, NEW, *new)
     await cluster.node(old).transfer_leadership(ELECTION_TIMEOUT_S, new[0])
     assert await cluster.wait_leader(other_than=old) == new[0]
+    cluster.hosts[old].may_fail = True
     cluster.node(new[0]).replica.raft.raise_version(NEW)
     await cluster.node(new[0]).transfer_leadership(ELECTION_TIMEOUT_S, old)
-    assert cluster.leaders() == [old]
-    await cluster.wait_until(lambda: any(name in new for name in cluster.leaders()))
+    await cluster.hosts[old].stopped.wait()
+    assert isinstance(cluster.hosts[old].failure, UnknownEntryVersion)
     await pay(client)
-    leader = cluster.node(await cluster.wait_leader(other_than=old))
-    assert [bool(member.outside) for member in node_status(leader).members if member.node_id == old] == [True]
-    await install(cluster, NEW, old)
+    cluster.hosts[old].reads = NEW
+    await cluster.start(old)
     await cluster.wait_until(lambda: versions(cluster) == {NEW})
 
 
-async def test_memo_is_refused_until_every_node_is_upgraded_and_the_version_is_raised(cluster, client):
+async def test_memo_is_refused_until_every_node_is_upgraded_and_the_version_is_raised(memos_are_new, cluster, client):
     """The refused id stays free. The memo is kept over a restart."""
     await open_accounts(client)
 
@@ -191,10 +208,7 @@ async def test_memo_is_refused_until_every_node_is_upgraded_and_the_version_is_r
     async def recorded():
         return await client.bank.get_transfer_status("rent-3", timeout_s=10.0)
 
-    assert await pay_rent() == Refused("PROGRAM_TOO_OLD")
-    await install(cluster, NEW, N1, N2)
-    assert await pay_rent() in (Refused("PROGRAM_TOO_OLD"), Refused("CLUSTER_VERSION_TOO_LOW"))
-    await install(cluster, NEW, N3)
+    await install(cluster, NEW)
     assert await pay_rent() == Refused("CLUSTER_VERSION_TOO_LOW")
     assert await recorded() is None
     await client.bank.cluster.upgrade(timeout_s=10.0)
@@ -205,19 +219,25 @@ async def test_memo_is_refused_until_every_node_is_upgraded_and_the_version_is_r
     assert (await recorded()).memo == "rent March"
 
 
-async def test_transfer_is_reversed_once_every_node_is_upgraded_and_the_version_is_raised(cluster, client):
+async def test_follower_passes_no_new_field_to_a_leader_that_would_ignore_it(memos_are_new, cluster, client):
     await open_accounts(client)
-    assert isinstance(await client.move("a", "b", 5, tx_id="invoice", timeout_s=10.0), Moved)
-    await install(cluster, NEW)
+    [follower, _] = cluster.followers()
+    await install(cluster, NEW, follower)
+    caller = await cluster.dial(follower)
+    assert await reason(caller, *transfer_with_memo("rent")) == "CLUSTER_VERSION_TOO_LOW"
 
-    async def return_money():
-        return await client.reverse("invoice", "b", "a", 4, tx_id="back", timeout_s=10.0)
 
-    assert await return_money() == Refused("CLUSTER_VERSION_TOO_LOW")
-    await client.bank.cluster.upgrade(timeout_s=10.0)
-    assert isinstance(await return_money(), Moved)
-    for name in cluster.node_ids:
-        await cluster.hosts[name].kill()
-    await cluster.start()
-    original = await client.bank.get_transfer_status("invoice", timeout_s=10.0)
-    assert (original.reversed, original.reversals) == (4, ("back",))
+@pytest.mark.world(reads=NEW)
+async def test_new_cluster_lets_a_write_with_a_new_field_retry_until_all_members_are_there(
+    memos_are_new, cluster, client
+):
+    for host in cluster.hosts.values():
+        await host.kill()
+        host.disk.wipe()
+    await cluster.start(N1, N2)
+    caller = await cluster.dial(await cluster.wait_leader())
+    assert await reason(caller, *transfer_with_memo("rent")) == "NO_LEADER"
+    await cluster.start(N3)
+    await cluster.wait_until(lambda: versions(cluster) == {NEW})
+    await open_accounts(client)
+    assert isinstance(await client.move("a", "b", 1, memo="rent", timeout_s=10.0), Moved)

@@ -34,7 +34,7 @@ LEVEL_OF_FILE = {
     "gossip": "mesh",
 }
 # No seed reaches the code of these subjects, so each of their bugs names the quick test that must fail.
-EDGES = ("payments", "sql", "shipper", "copies", "embedded", "permissions")
+EDGES = ("payments", "sql", "shipper", "copies", "embedded", "permissions", "old_data")
 
 
 @attrs.frozen

@@ -69,8 +69,7 @@ def _shrunk(bug, finding, end_s):
 
 def _alone(plan):
     """The same calls for one node without faults. Most bugs of the ledger need no more."""
-    upgraded = frozenset(plan.nodes if plan.is_upgraded else ())
-    return among(attrs.evolve(plan, faults=(), stays_down=frozenset(), upgraded=upgraded), frozenset(plan.nodes[:1]))
+    return among(attrs.evolve(plan, faults=(), stays_down=frozenset(), upgraded=frozenset()), frozenset(plan.nodes[:1]))
 
 
 def _is_same(found, finding):

@@ -1,17 +1,17 @@
-"""A new cluster reaches the newest version by itself, and one that had an older program does not."""
+"""A new cluster reaches the newest version by itself, and one that had an older program stays at the floor."""
 
 import pytest
 import trio
 
 from bankd.core.replica.past_programs import Past, past_of, signed_nonce
-from bankd.core.versions import CLUSTER_VERSION_NEWEST as NEW
 from bankd.testing.in_process.world import ELECTION_TIMEOUT_S
 from bankd.types import Starts
 from tests.faults.in_process.harness.world import NODES
+from tests.faults.in_process.steps import NEW, OLD
 from tests.server.node.scenarios import in_world
 
 N1, N2, N3 = NODES
-OURS, OLDER, UNSIGNED = signed_nonce(1, NEW), signed_nonce(1, NEW - 1), 0x1234_5678_9ABC_DEF0
+OURS, OLDER, UNSIGNED = signed_nonce(1, NEW), signed_nonce(1, OLD), 0x1234_5678_9ABC_DEF0
 
 
 @pytest.mark.parametrize(
@@ -28,6 +28,11 @@ OURS, OLDER, UNSIGNED = signed_nonce(1, NEW), signed_nonce(1, NEW - 1), 0x1234_5
 )
 def test_past_follows_from_the_nonces(starts, past):
     assert past_of(starts, NEW) is past
+
+
+def install_everywhere(world, reads):
+    for host in world.hosts.values():
+        host.reads = reads
 
 
 async def write(world):
@@ -51,10 +56,11 @@ async def versions(world):
 @pytest.mark.slow
 @in_world()
 async def test_cluster_is_raised_when_its_last_node_comes_after_writes_and_restarts(world):
+    install_everywhere(world, NEW)
     await world.start(N1, N2)
     await write(world)
     await restart(world, N1, N2)
-    assert await versions(world) == {1}
+    assert await versions(world) == {OLD}
     await world.start(N3)
     assert await versions(world) == {NEW}
 
@@ -63,30 +69,33 @@ async def test_cluster_is_raised_when_its_last_node_comes_after_writes_and_resta
 @pytest.mark.parametrize("writes", [False, pytest.param(True, marks=pytest.mark.faults)])
 @in_world()
 async def test_older_program_of_one_node_is_not_forgotten_when_all_restart(world, writes):
-    world.hosts[N3].reads = 1
+    install_everywhere(world, NEW)
+    world.hosts[N3].reads = OLD
     await world.start(*NODES)
     if writes:
         await write(world)
     await restart(world, N3, N1, N2)
-    assert await versions(world) == {1}
+    assert await versions(world) == {OLD}
 
 
 @pytest.mark.faults
 @in_world()
 async def test_older_program_between_two_starts_of_the_new_one_counts(world):
+    install_everywhere(world, NEW)
     await world.start(N1, N2)
     await write(world)
-    await restart(world, N2, reads=1)
+    await restart(world, N2, reads=OLD)
     await restart(world, N2)
     await world.start(N3)
-    assert await versions(world) == {1}
+    assert await versions(world) == {OLD}
 
 
 @pytest.mark.faults
 @pytest.mark.parametrize("writes", [False, True])
 @in_world()
 async def test_node_of_an_older_program_counts_after_it_was_removed(world, writes):
-    world.hosts[N3].reads = 1
+    install_everywhere(world, NEW)
+    world.hosts[N3].reads = OLD
     await world.start(N1, N2)
     await world.wait_leader()
     await world.start(N3)
@@ -97,4 +106,4 @@ async def test_node_of_an_older_program_counts_after_it_was_removed(world, write
     async with world.client(N1, N2) as user:
         await user.bank.cluster.remove_node(N3, timeout_s=20)
     await restart(world, N1, N2)
-    assert await versions(world) == {1}
+    assert await versions(world) == {OLD}

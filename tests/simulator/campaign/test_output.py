@@ -58,7 +58,7 @@ def check(quoted, printed):
 
 @pytest.mark.tools
 def test_campaign_lists_the_seed_that_fails_and_its_command(tmp_path):
-    printed = ran(tmp_path, "--from", "44", "--count", "6", "--nodes", "3", "--seconds", "5", "--jobs", "2").stdout
+    printed = ran(tmp_path, "--from", "43", "--count", "6", "--nodes", "3", "--seconds", "5", "--jobs", "2").stdout
     assert re.search(r"^FAULT +DRAWN$", printed, re.MULTILINE)
     assert re.findall(r"^ +(\d+) +(\w+) +[\d.]+s ", printed, re.MULTILINE) == [("47", "S4")]
     assert printed.endswith("  bankd sim --seed 47 --nodes 3 --seconds 5\n")

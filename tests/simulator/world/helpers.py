@@ -11,7 +11,6 @@ from tests.simulator.world.clusters import N1, S
 THREE = """
 seed 7
 nodes n1 n2 n3
-upgraded n1 n2 n3
 clients 1
 safety 6s
 product heartbeat=50ms election_timeout=200ms snapshot_every=3
@@ -34,7 +33,7 @@ def violation_in(text):
 
 
 def alone(*operations, clients=1):
-    return Plan(7, (N1,), clients, 5 * S, operations=operations, upgraded=frozenset({N1}))
+    return Plan(7, (N1,), clients, 5 * S, operations=operations)
 
 
 def row(tx_id, source="", target="", amount=0, reason=Reason.OK, index=2, **values):

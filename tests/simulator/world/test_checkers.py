@@ -37,7 +37,7 @@ from bankd.simulator.reference.reads import first_difference
 from bankd.simulator.world.checkers import Checkers, Violation
 from bankd.simulator.world.cluster import Cluster
 from bankd.simulator.world.context import StartupState
-from bankd.simulator.world.plans.plan import Move, Open, Operation, Plan, ProductOptions
+from bankd.simulator.world.plans.plan import OLD_VERSION, Move, Open, Operation, Plan, ProductOptions
 from bankd.status import DigestReport, LeadershipMoved, MembershipReport
 from bankd.storage.log.recovery import Recovered
 from bankd.types import LINEARIZABLE, Bounded
@@ -96,10 +96,10 @@ class Court:
     def snapshot(self, **changes):
         """The leader begins a snapshot."""
         replica = self.replica(self.leader)
-        configuration, _ = self.checkers._bank.configurations(self.last)
+        configuration = self.checkers._bank.configuration(self.last)
         commands_bytes = self.checkers._bank.commands_bytes[self.last]
         due = SnapshotDue(self.last, self.term, 0, commands_bytes, configuration, replica.ledger.freeze())
-        self.show(self.leader, snapshot_due=attrs.evolve(due, **changes))
+        self.show(self.leader, snapshot_due=attrs.evolve(due, version=OLD_VERSION, **changes))
 
 
 def elected(term):
@@ -107,7 +107,7 @@ def elected(term):
 
 
 def of(*voters, outgoing=()):
-    return Configuration(frozenset(voters), frozenset(outgoing))
+    return Configuration(frozenset(voters), frozenset(outgoing), version=OLD_VERSION)
 
 
 def read(mode=LINEARIZABLE):
@@ -241,7 +241,7 @@ def test_files_of_the_log_that_were_to_be_deleted_are_found():
     court = Court(snapshot_every=5)
     found = StartupState(Recovered(HardState(), (), None, 0), segments=(1, 5, 9, 12, 18))
     record, checker = court.nodes[court.follower], court.checkers._log_compaction
-    assert_found("B1", "finds 3 files of its log", lambda c: checker.process_started(record, found), court)
+    assert_found("B1", "finds 4 files of its log", lambda c: checker.process_started(record, found), court)
 
 
 @pytest.mark.slow

@@ -34,7 +34,7 @@ ROWS = 8
 SECONDS = 10
 
 
-def with_files(*faults: Fault, upgraded: frozenset[str] = ALL) -> Plan:
+def with_files(*faults: Fault) -> Plan:
     """Snapshots often, and an old id again every second: at first it is in memory, later in a file."""
     begins = plan(*faults, seconds=SECONDS, calls=60)
     opens = [Operation(1_800 * MS, 1, Open(account, 1_000)) for account in (A, B)]
@@ -45,7 +45,6 @@ def with_files(*faults: Fault, upgraded: frozenset[str] = ALL) -> Plan:
         product=attrs.evolve(begins.product, snapshot_every=20),
         limits=Limits(history_file_rows=ROWS),
         operations=(*begins.operations, *opens, *again),
-        upgraded=upgraded,
     )
 
 
@@ -87,9 +86,9 @@ def test_repeated_transfers_are_found_in_files_on_every_node() -> None:
 
 
 @pytest.mark.seeds
-def test_old_transfers_leave_the_memory_after_the_raise_of_the_version_and_stay_readable() -> None:
+def test_old_transfers_leave_the_memory_and_stay_readable_across_an_upgrade() -> None:
     upgrades = [Upgrade((3 + place) * S, 100 * MS, node) for place, node in enumerate(NODES)]
-    cluster, _ = run(with_files(*upgrades, RaiseVersion(6 * S, 4 * S), upgraded=frozenset()))
+    cluster, _ = run(with_files(*upgrades, RaiseVersion(6 * S, 4 * S)))
     for ledger in ledgers(cluster):
         assert ledger.freeze().first_row >= 5 * ROWS
         assert isinstance(ledger.read(GetTransfer("t0")), RowsWanted)
@@ -98,9 +97,8 @@ def test_old_transfers_leave_the_memory_after_the_raise_of_the_version_and_stay_
 
 @pytest.mark.seeds
 @pytest.mark.parametrize("rows", [48, 24], ids=["at the end of a file", "in its middle too, as on a node"])
-def test_the_raise_and_each_later_file_bring_a_snapshot_whatever_the_settings_say(rows: int) -> None:  # B1
-    upgrades = [Upgrade((3 + place) * S, 100 * MS, node) for place, node in enumerate(NODES)]
-    begins = with_files(*upgrades, RaiseVersion(7 * S, 2 * S), upgraded=frozenset())
+def test_each_file_brings_a_snapshot_whatever_the_settings_say(rows: int) -> None:  # B1
+    begins = with_files()
     product, limits = (
         attrs.evolve(begins.product, snapshot_every=10**6),
         Limits(history_file_rows=48, snapshot_rows=rows),

@@ -24,11 +24,9 @@ from tests.simulator.world.clusters import MS, N1, S
 from tests.simulator.world.helpers import THREE, alone, history_of, row, violation_in
 
 UPGRADE = (
-    THREE.replace("upgraded n1 n2 n3", "old-version 7")
+    THREE
     + """
 at 1.5s for 10ms upgrade n1
-at 1.7s client 0 submit tx early hold ann shop 1
-at 1.7s client 0 submit tx limited update ann velocity=out,day,0,5,
 at 3s for 10ms upgrade n2
 at 3.5s for 10ms upgrade n3
 at 3.5s for 2s raise-version
@@ -40,7 +38,7 @@ HOLD = "at 2s client 0 submit tx stay hold ann shop 9 expires_in_ms={}\n"
 
 
 @pytest.mark.slow
-def test_holds_are_refused_before_an_upgrade_and_expire_after_it():
+def test_hold_is_captured_and_expires_after_an_upgrade():
     rows = history_of(loads(UPGRADE))
     assert [(one.kind, one.amount, one.optional["held"]) for one in rows] == [
         (LegKind.HOLD, 0, 9),

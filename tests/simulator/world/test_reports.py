@@ -49,7 +49,6 @@ def test_the_reference_bank_splits_the_changes_of_groups():
 WITH_FILES = """
 seed 1
 nodes n1 n2 n3
-upgraded n1 n2 n3
 clients 1
 safety 1.5s
 product heartbeat=50ms election_timeout=200ms snapshot_every=3

@@ -61,7 +61,7 @@ def test_node_whose_identity_is_damaged_does_not_start(seed: int) -> None:
     assert notes.of(N2, "DATA_DIR_UNUSABLE") != []
 
 
-@pytest.mark.parametrize("name", ["PEERS", "STATE", ".snap"])
+@pytest.mark.parametrize("name", ["PEERS", "STATE", ".state"])
 @pytest.mark.parametrize("seed", SEEDS)
 def test_node_does_without_what_it_has_twice_or_can_forget(seed: int, name: str) -> None:
     notes = rotten(name, seed=seed)
@@ -87,7 +87,7 @@ def test_node_whose_log_is_damaged_is_refilled(seed: int) -> None:
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_node_with_no_sound_snapshot_is_refilled(seed: int) -> None:
-    notes = rotten(" ".join([".snap"] * 8), seed=seed)
+    notes = rotten(" ".join([".state"] * 8), seed=seed)
     assert notes.of(N2, "refilling") == notes.of(N2, "boot")[1:] == [6 * S]
     assert len(notes.of(N2, "refilled")) == 1
 

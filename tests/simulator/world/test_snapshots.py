@@ -4,8 +4,8 @@ import pytest
 
 from bankd.simulator.world.cluster import Cluster
 from bankd.simulator.world.disk import SimDisk
-from bankd.simulator.world.plans.plan import Crash, Fault, Partition, Rot
-from bankd.storage.files.file_names import SNAPSHOT_SUFFIX
+from bankd.simulator.world.plans.plan import OLD_VERSION, Crash, Fault, Partition, Rot
+from bankd.storage.files.file_names import STATE_SUFFIX
 from bankd.storage.snapshots.format import file_name
 from tests.simulator.world.clusters import MS, N1, N3, NODES, S
 from tests.simulator.world.snapshots import EVERY, busy, watched
@@ -65,14 +65,14 @@ def test_a_newest_snapshot_that_rotted_is_replaced_by_the_older_one_and_the_log(
     restored = notes.found[N3][-1].restored
     newest, older = starts[0]
     assert restored is not None
-    assert file_name(restored.index, restored.term) == older < newest
+    assert file_name(restored.index, restored.term, OLD_VERSION) == older < newest
     assert notes.of(N3, "boot")[-1] == 11 * S
 
 
 def rot_newest(disk: SimDisk) -> tuple[str, ...]:
     """Flip a bit in the newest snapshot; returns its name and that of the older one."""
     files = disk.copy()
-    newest, older = sorted((path for path in files if path.name.endswith(SNAPSHOT_SUFFIX)), reverse=True)
+    newest, older = sorted((path for path in files if path.name.endswith(STATE_SUFFIX)), reverse=True)
     content = bytearray(files[newest])
     content[len(content) // 2] ^= 1
     disk.restore({**files, newest: bytes(content)})

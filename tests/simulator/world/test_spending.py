@@ -17,11 +17,10 @@ from tests.simulator.world.helpers import THREE, alone, history_of, row
 
 CHAIN = "transfer ann shop 7 up_to transfer bob shop 7 continues"
 UPGRADE = (
-    THREE.replace("upgraded n1 n2 n3", "old-version 9")
+    THREE
     + f"""
 at 1s client 0 open bob 10 r3
 at 1.5s for 10ms upgrade n2
-at 1.7s client 0 submit tx early {CHAIN}
 at 3s for 10ms upgrade n1
 at 3.5s for 10ms upgrade n3
 at 3.5s for 2s raise-version
@@ -34,7 +33,7 @@ at 5.8s client 0 ask account linearizable account=ann
 
 
 @pytest.mark.slow
-def test_a_chain_works_only_after_an_upgrade_and_passes_over_credit_that_has_ended():
+def test_a_chain_passes_over_credit_that_has_ended():
     assert [(one.tx_id, one.amount, one.reason) for one in history_of(loads(UPGRADE)) if one.target] == [
         ("before#1", 7, Reason.OK),
         ("before#2", 0, Reason.OK),

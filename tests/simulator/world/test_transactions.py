@@ -4,7 +4,7 @@ import attrs
 import pytest
 
 from bankd.core.ledger.commands import AccountRecord
-from bankd.simulator.history.records import Conflict, Refused, Transact, Transacted
+from bankd.simulator.history.records import Conflict, Transact, Transacted
 from bankd.simulator.world.checkers import Checkers, Violation
 from bankd.simulator.world.checkers.records import ClusterRecord
 from bankd.simulator.world.checkers.state.invariants import check_invariants
@@ -23,7 +23,6 @@ CHECKOUT = "tx order transfer ann shop 7 transfer ann fees 1 transfer ann tax 2"
 UPGRADE = f"""
 seed 7
 nodes n1 n2 n3
-old-version 6
 clients 1
 safety 6s
 product heartbeat=50ms election_timeout=200ms snapshot_every=3
@@ -32,7 +31,6 @@ at 0.5s client 0 open ann 100 r1
 at 0.5s client 0 open shop 0 r2
 at 0.5s client 0 move old ann shop 5 memo=rent
 at 1s for 10ms upgrade n1
-at 1s client 0 submit tx early check ann balance_min=1
 at 1.5s for 10ms upgrade n2
 at 2s for 10ms upgrade n3
 at 2s for 2s raise-version
@@ -56,7 +54,7 @@ def results(history):
 def test_transactions_work_after_an_upgrade_also_where_history_files_cut_them():
     cluster, _ = noted(loads(UPGRADE), is_checked=True)
     answers = results(cluster.recorder.history)
-    assert {key: getattr(result, "reason", None) for key, result in answers.items() if key[0] != "early"} == {
+    assert {key: getattr(result, "reason", None) for key, result in answers.items()} == {
         ("setup", 2): Reason.OK,
         ("order", 3): Reason.OK,
         ("old", 1): Reason.OK,
@@ -65,7 +63,7 @@ def test_transactions_work_after_an_upgrade_also_where_history_files_cut_them():
         ("invalid", 1): "LEG_INVALID",
         ("order", 1): None,
     }
-    assert (type(answers["early", 1]), type(answers["order", 1])) == (Refused, Conflict)
+    assert type(answers["order", 1]) is Conflict
     assert all(node.process.replica.ledger.spilled.rows >= 9 for node in cluster.nodes.values())  # "order" has 4 to 7
 
 

@@ -3,10 +3,19 @@
 import attrs
 import pytest
 
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
-from bankd.simulator.history.records import Moved, Refused
+from bankd.simulator.history.records import Moved
 from bankd.simulator.world.cluster import Cluster
-from bankd.simulator.world.plans.plan import Downgrade, Fault, Move, Operation, Plan, RaiseVersion, Upgrade
+from bankd.simulator.world.plans.plan import (
+    NEW_VERSION,
+    OLD_VERSION,
+    Downgrade,
+    Fault,
+    Move,
+    Operation,
+    Plan,
+    RaiseVersion,
+    Upgrade,
+)
 from bankd.types import NodeId, TxId
 from tests.simulator.world.clusters import MS, N1, N2, N3, NODES, A, B, S, noted, plan, run_checked
 
@@ -34,17 +43,17 @@ def versions(cluster: Cluster) -> list[int]:
 
 def test_new_cluster_begins_with_the_newest_version() -> None:
     cluster, _ = noted(run_with(upgraded=ALL, begins=plan(seconds=3, calls=0)))
-    assert versions(cluster) == [CLUSTER_VERSION_NEWEST] * 3
+    assert versions(cluster) == [NEW_VERSION] * 3
 
 
 @pytest.mark.seeds
-def test_memo_is_refused_until_all_nodes_are_upgraded_and_the_version_is_raised() -> None:
+def test_every_payment_is_made_while_all_nodes_are_upgraded_and_the_version_is_raised() -> None:
     """The operator asks from the beginning, and again after each refusal."""
     upgraded = with_memos(run_with(RaiseVersion(2 * S, 18 * S), *UPGRADES))
     cluster, _ = noted(upgraded, is_checked=True)
     results = [record.result for record in cluster.recorder.history if record.client == 1]
-    assert {type(result) for result in results} == {Refused, Moved}
-    assert versions(cluster) == [CLUSTER_VERSION_NEWEST] * 3
+    assert sum(isinstance(result, Moved) for result in results) == 15
+    assert versions(cluster) == [NEW_VERSION] * 3
 
 
 @pytest.mark.seeds
@@ -52,8 +61,8 @@ def test_old_and_new_programs_work_together_as_long_as_no_operator_asks_for_the_
     mixed = run_with(*UPGRADES[:2], Downgrade(10 * S, 100 * MS, N1))
     cluster, _ = noted(mixed, is_checked=True)
     assert cluster.context.acknowledged == run_checked(plan()).acknowledged
-    assert versions(cluster) == [1, 1, 1]
-    assert [node.version_max for node in cluster.nodes.values()] == [1, CLUSTER_VERSION_NEWEST, 1]
+    assert versions(cluster) == [OLD_VERSION] * 3
+    assert [node.version_max for node in cluster.nodes.values()] == [OLD_VERSION, NEW_VERSION, OLD_VERSION]
 
 
 @pytest.mark.seeds

@@ -15,7 +15,6 @@ from trio_util import periodic
 from bankd.base.config import Config
 from bankd.core.replica import refusals
 from bankd.core.replica.events import RoomForWrites
-from bankd.core.versions import HISTORY_SINCE
 from bankd.errors import Refusal
 from bankd.server.node.admission.resources import REFUSALS, Resource, refusal_of_writes, spare_bytes
 from bankd.server.node.io.environment import Environment
@@ -49,7 +48,7 @@ async def watch_resources(config: Config, environment: Environment, node: Node) 
             if memory is not None:
                 memory = _limit_kept_amounts(node.snapshot_manager.history.kept_amounts, memory)
             # Each `update_` method returns whether there is a change to report.
-            if resources.update_disk(free_bytes, _due_history_bytes(node)):
+            if resources.update_disk(free_bytes, node.snapshot_manager.due_history_bytes(node.replica.ledger)):
                 log.warning(
                     "disk_space enough=%s min_free_bytes=%d free_bytes=%d why=%r", *_log_arguments(resources.disk)
                 )
@@ -85,12 +84,6 @@ def _limit_kept_amounts(kept: KeptAmounts, memory: Memory) -> Memory:
     memory = Memory(memory.used_bytes - kept.size_bytes, memory.left_bytes + kept.size_bytes)
     kept.limit(spare_bytes(memory))
     return memory
-
-
-def _due_history_bytes(node: Node) -> int:
-    """Return the disk space needed for the history file that is due, which moves old transfers out of memory."""
-    has_files = node.replica.versions.now >= HISTORY_SINCE
-    return node.snapshot_manager.due_history_bytes(node.replica.ledger) if has_files else 0
 
 
 def _log_arguments(resource: Resource) -> tuple[bool, int, int, str]:

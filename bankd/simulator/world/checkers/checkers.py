@@ -17,7 +17,6 @@ from bankd.core.raft.ready import Persist, RoleChanged
 from bankd.core.replica.core import Replica
 from bankd.core.replica.effects import Effects, ReplicaEvent, Result
 from bankd.core.replica.events import Event, SnapshotFailed, SnapshotReceived, SnapshotSealed
-from bankd.core.versions import CLUSTER_VERSION_FIRST
 from bankd.errors import NodeError
 from bankd.simulator.history import witness
 from bankd.simulator.history.decisions import Report
@@ -155,8 +154,7 @@ class Checkers:
             self._change_roles(record, effects.events)
         self._messages.check_arrived(record, events)
         self._times.stepped(record, events)
-        if record.version_max > CLUSTER_VERSION_FIRST:
-            self._versions.stepped(record, events)
+        self._versions.stepped(record, events)
         has_snapshot_events = any(type(event) in SNAPSHOT_EVENTS for event in events)
         if has_snapshot_events:
             self._snapshots.stepped(record, events)
@@ -178,7 +176,7 @@ class Checkers:
             self._messages.check_stable_index(record, replica.raft.stable_index)
         if effects.persists:
             self._messages.check_reach(record, events, effects.persists)
-        self._read_times.turned(record, events)
+        self._read_times.turned(record)
         if replies:
             answers.replied(record, replies, replica.clock_ns)
         if replies or took_calls:

@@ -22,7 +22,7 @@ from bankd.simulator.world.checkers.times import Times
 from bankd.simulator.world.clocks import S
 from bankd.simulator.world.plans.plan import Plan
 from bankd.simulator.world.random import PPM
-from bankd.wire.entries import decode_batch
+from bankd.wire.entries import time_of_batch
 
 
 class Expiries:
@@ -43,7 +43,7 @@ class Expiries:
         allowed_ns = self._times.latest_allowed_ns(node, entries[0])
         if allowed_ns is None:
             return
-        time_ns = decode_batch(entries[0].body).time_ns
+        time_ns = time_of_batch(entries[0].body)
         for hold_id, hold in self._bank.books.holds.items():
             if hold.is_due(time_ns) and not hold.is_due(allowed_ns):
                 early = f"{((hold.expires_ns or 0) - allowed_ns) / S:.3f} s earlier than the majority's clocks allow"

@@ -1,8 +1,6 @@
 """The logs as the checkers record them: the committed log, and the log of each node.
 
-Configurations are read from the entries. Each node uses the newest one in its log, committed or not. The cluster
-version never decreases along the log (S5 in docs/reference/guarantees.md). Old releases write configurations without a
-version, so such a configuration inherits the previous version.
+Configurations are read from the entries. Each node uses the newest one in its log, committed or not.
 """
 
 from bisect import bisect_right
@@ -32,18 +30,9 @@ def configuration_in(body: bytes) -> Configuration:
     return decode_configuration(body)[0]
 
 
-def _configurations_in(entries: Iterable[Entry], before: LoggedConfiguration) -> list[LoggedConfiguration]:
-    """Return the configurations in these entries. `before` is the configuration that precedes them."""
-    configurations = []
-    version = before.members.version
-    for entry in entries:
-        if entry.type is EntryType.CONFIG:
-            members = configuration_in(entry.body)
-            if members.version < version:
-                members = attrs.evolve(members, version=version)
-            version = members.version
-            configurations.append(LoggedConfiguration(entry.index, members))
-    return configurations
+def _configurations_in(entries: Iterable[Entry]) -> list[LoggedConfiguration]:
+    changes = (entry for entry in entries if entry.type is EntryType.CONFIG)
+    return [LoggedConfiguration(entry.index, configuration_in(entry.body)) for entry in changes]
 
 
 def is_quorum(configuration: Configuration, nodes: Collection[NodeId]) -> bool:
@@ -67,7 +56,7 @@ class CommittedLog(list[Entry]):
 
     def append(self, entry: Entry) -> None:
         super().append(entry)
-        self._configurations += _configurations_in([entry], self.newest)
+        self._configurations += _configurations_in([entry])
 
     @property
     def voters_min(self) -> int:
@@ -101,7 +90,7 @@ class Log:
     ) -> None:
         self._committed_log = committed_log
         self._entries = list(entries)
-        self._configurations = _configurations_in(self._entries, committed_log.configuration_at(base_index))
+        self._configurations = _configurations_in(self._entries)
         self.base_index = base_index
 
     @property
@@ -160,7 +149,7 @@ class Log:
             self._entries += entries
             while self._configurations and self._configurations[-1].index >= first:
                 self._configurations.pop()
-            self._configurations += _configurations_in(entries, self.newest)
+            self._configurations += _configurations_in(entries)
 
     def begin_after(self, index: LogIndex) -> None:
         self._entries.clear()

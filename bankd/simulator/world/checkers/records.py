@@ -17,7 +17,7 @@ import attrs
 from bankd.core.ledger.spilled import HistoryFile
 from bankd.core.raft.messages import Configuration, Entry, EntryType, HardState, SnapshotRef
 from bankd.core.raft.ready import Persist
-from bankd.core.versions import CLUSTER_VERSION_FIRST
+from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.simulator.world.checkers.log_records import CommittedLog, Log, is_quorum
 from bankd.simulator.world.plans.plan import OlderCopy, Plan, Rot, Wipe
 from bankd.types import DirectoryId, LogIndex, NodeId, Term
@@ -69,7 +69,7 @@ class NodeRecord:
 
     # Its process
     running: bool = False
-    version_max: int = CLUSTER_VERSION_FIRST  # the newest cluster version that its release supports
+    version_max: int = CLUSTER_VERSION_NEWEST  # the newest cluster version that its release supports
     directory_id: DirectoryId = DirectoryId(0)
     started_ns: int = 0  # when its last process started
 

@@ -12,8 +12,6 @@ An entry's time must be near the majority's time, with two exceptions:
   wait begins when the leader is elected, and starts over at each large jump of the leader's own clock.
 
 K15 and K41 are rules in docs/reference/rules.md.
-
-Limits: nothing is checked while an old release may run, because it may not exchange clock readings.
 """
 
 from collections.abc import Sequence
@@ -21,14 +19,14 @@ from typing import Final
 
 from bankd.core.raft.messages import Entry
 from bankd.core.replica.clocks import ClockResponse
-from bankd.core.replica.events import Event, PeerConnected, Received
+from bankd.core.replica.events import Event, Received
 from bankd.simulator.world.checkers.log_records import is_quorum
 from bankd.simulator.world.checkers.records import ClusterRecord, NodeRecord
 from bankd.simulator.world.clocks import Clock, S
-from bankd.simulator.world.plans.plan import ClockJump, Downgrade, Fault, Plan
+from bankd.simulator.world.plans.plan import ClockJump, Fault, Plan
 from bankd.simulator.world.random import PPM
 from bankd.types import NodeId
-from bankd.wire.entries import decode_batch
+from bankd.wire.entries import time_of_batch
 
 AGREE_NS: Final = 2 * S  # Clocks agree if they differ by at most this much (docs/reference/guarantees.md).
 NEAR_NS: Final = 2 * AGREE_NS + S  # how far an entry may be from the majority's clocks; a round trip is added to it
@@ -50,10 +48,6 @@ class Times:
         # the checker demands closer agreement than a node does. Two clocks diverge at up to 2 * `drift_ppm`, and the
         # margin is twice what that adds up to in one window.
         self._agree_ns = AGREE_NS - 4 * drift_ppm * self._window_ns // PPM
-        has_downgrade = any(isinstance(fault, Downgrade) for fault in plan.faults)
-        # A plan that involves two releases is checked only if all nodes run the new one from start to end.
-        all_stay_upgraded = plan.upgraded == set(plan.nodes) and not has_downgrade
-        self._all_report_clocks = not plan.is_upgraded or all_stay_upgraded
         self._jumped_ns: dict[NodeId, int] = {}  # the simulated time of each clock's last jump
         self._heard_ns: dict[NodeId, dict[NodeId, int]] = {}  # by node and peer: when the answered request was sent
         # For each node: when it was elected or its clock last made a large jump, by its monotonic clock.
@@ -86,7 +80,7 @@ class Times:
     def proposed(self, node: NodeRecord, entries: Sequence[Entry]) -> None:
         """Check the times of the entries that a leader has written."""
         for entry in entries:
-            time_ns = decode_batch(entry.body).time_ns
+            time_ns = time_of_batch(entry.body)
             if self._is_checked(node, entry):
                 self._check(node, entry, time_ns)
             self._latest_ns = max(self._latest_ns, time_ns)
@@ -111,13 +105,13 @@ class Times:
         running = {peer.name for peer in self._cluster.running}
         running_times = {name: wall_times[name] for name in wall_times if name in running}
         agreeing = _agreeing_quorum(node, running_times, self._agree_ns)
-        if agreeing and self._all_report_clocks:
+        if agreeing:
             return min(agreeing.values()) - self._near_ns
         return min(clock.wall_ns(self._cluster.now_ns) for clock in self._slowest.values()) - self._near_ns
 
     def _is_checked(self, node: NodeRecord, entry: Entry) -> bool:
-        """Whether all nodes exchange clock readings, and the entry comes after the leader's newest configuration."""
-        return self._all_report_clocks and node.log.newest.index < entry.index
+        """Whether the entry comes after the leader's newest configuration."""
+        return node.log.newest.index < entry.index
 
     def _check(self, node: NodeRecord, entry: Entry, time_ns: int) -> None:
         """Require a time near the majority's, apart from the two exceptions in the module's docstring."""
@@ -181,7 +175,7 @@ class ReadTimes:
     two clocks have reached that time. A node uses the last time that it has verified, however long ago that was, and
     the clocks may have jumped back since. So the checker ignores backward jumps.
 
-    Limits: a node is not checked once it has known a cluster of one voter, or a peer that is too old to tell its clock.
+    Limits: a node is not checked once it has known a cluster of one voter.
     """
 
     def __init__(self, plan: Plan, cluster: ClusterRecord) -> None:
@@ -195,10 +189,9 @@ class ReadTimes:
         if isinstance(fault, ClockJump):
             self._fastest[fault.node].jump(max(fault.by_ns, 0))
 
-    def turned(self, node: NodeRecord, events: Sequence[Event]) -> None:
-        """Note the events of one turn of a node's loop, which may exempt the node from the check."""
-        has_old_peer = any(type(event) is PeerConnected and not event.tells_clock for event in events)
-        if has_old_peer or len(node.log.newest.members.voters) == 1:
+    def turned(self, node: NodeRecord) -> None:
+        """Exempt a node from the check if its cluster has only one voter after this turn of its loop."""
+        if len(node.log.newest.members.voters) == 1:
             self._unchecked.add(node.name)
 
     def is_ahead(self, node: NodeRecord, time_ns: int) -> bool:

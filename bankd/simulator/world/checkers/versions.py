@@ -3,13 +3,12 @@
 A run mixes an old and a new release of bankd. A node's `version_max` is the highest cluster version that its release
 can read. The codes of the rules, such as S5 and K14, are in docs/reference/guarantees.md and docs/reference/rules.md.
 
-- A leader writes each entry under the version of the newest configuration in its log. If it runs the old release, it
-  writes at most that release's version. It puts no newer field, such as a memo, into an entry of an older version,
-  because all nodes would ignore the field.
-- A leader raises the version only if it knows from its connections that every other member supports the new version.
-  All its other configurations keep the version.
+- A leader writes each command under the version of the newest configuration in its log, and never below the floor. If
+  it runs the old release, it writes at most that release's version.
+- A leader raises the version above the floor only if it knows from its connections that every other member supports
+  the new version. All its other configurations keep the version.
 - A node does not connect to a peer whose release cannot read the version that the node knows to be committed.
-- A snapshot has the version of its index. A snapshot written by an old release has at most that release's version.
+- A snapshot has the version of its index.
 
 A node stops at an entry if and only if its release cannot read that entry's version (K14). That may happen only after a
 downgrade. A member that has always run the old release keeps the version from being raised, so it never meets such an
@@ -18,20 +17,15 @@ entry.
 
 from collections.abc import Collection, Sequence
 
-from bankd.core.ledger.commands import SubmitTransactions, SubmitTransfers
 from bankd.core.raft.messages import Entry, EntryType
 from bankd.core.replica.core import Replica
 from bankd.core.replica.events import Event, PeerConnected, PeerUnreachable
-from bankd.core.versions import CLUSTER_VERSION_FIRST, CLUSTER_VERSION_NEWEST
+from bankd.core.versions import CLUSTER_VERSION_FIRST, CLUSTER_VERSION_FLOOR
 from bankd.errors import UnknownEntryVersion
 from bankd.simulator.world.checkers.log_records import configuration_in
 from bankd.simulator.world.checkers.records import ClusterRecord, NodeRecord, Violation
-from bankd.simulator.world.checkers.state.bank import COLUMNS_SINCE
-from bankd.simulator.world.plans.plan import Downgrade, Fault, Plan, Upgrade, first_version_with
-from bankd.types import LogIndex, NodeId, TimeNs
-from bankd.wire.entries import decode_batch, encode_batch_head
-
-HEAD_BYTES = len(encode_batch_head(TimeNs(0)))
+from bankd.simulator.world.plans.plan import NEW_VERSION, OLD_VERSION, Downgrade, Fault, Plan, Upgrade
+from bankd.types import LogIndex, NodeId
 
 
 class Versions:
@@ -43,7 +37,6 @@ class Versions:
         self._highest_written = CLUSTER_VERSION_FIRST  # the highest version of any entry, including configurations
         self._ran_new_release = set(plan.upgraded)
         self._reported: dict[NodeId, dict[NodeId, int]] = {}  # by node: the version that each connected peer reads
-        self._old_version = plan.old_version
         for node in plan.nodes:
             cluster.nodes[node].version_max = plan.version_of(node)
 
@@ -52,12 +45,12 @@ class Versions:
     def fault_began(self, fault: Fault) -> None:
         if isinstance(fault, Upgrade | Downgrade):
             is_new = isinstance(fault, Upgrade)
-            self._cluster.nodes[fault.node].version_max = CLUSTER_VERSION_NEWEST if is_new else self._old_version
+            self._cluster.nodes[fault.node].version_max = NEW_VERSION if is_new else OLD_VERSION
 
     def process_started(self, node: NodeRecord, replica: Replica) -> None:
         node.version_max = replica.versions.newest
         self._reported[node.name] = {}
-        if node.version_max > self._old_version:
+        if node.version_max > OLD_VERSION:
             self._ran_new_release.add(node.name)
 
     def process_ended(self, node: NodeRecord, why: str) -> None:
@@ -95,7 +88,7 @@ class Versions:
             [entry] = node.log.between(LogIndex(after.index - 1), after.index)
             written = configuration_in(entry.body).version
             version = before.members.version
-            if written < min(version, node.version_max):
+            if written < version:
                 raise node.violation("S5", f"writes cluster version {written} at {entry.index}, after {version}")
             if written > version:
                 old_configuration, new_configuration = before.members, after.members
@@ -106,7 +99,7 @@ class Versions:
     def _check_raise(self, node: NodeRecord, version: int, members: Collection[NodeId]) -> None:
         reported = self._reported[node.name]
         others = sorted(set(members) - {node.name})
-        if old := [peer for peer in others if reported.get(peer, CLUSTER_VERSION_FIRST) < version]:
+        if old := [peer for peer in others if reported.get(peer, CLUSTER_VERSION_FLOOR) < version]:
             raise node.violation(
                 "S5", f"raises the cluster version to {version}, and no connection shows that {old} read it"
             )
@@ -123,7 +116,7 @@ class Versions:
                     raise node.violation("K14", text)
 
     def proposed(self, node: NodeRecord, entries: Sequence[Entry]) -> None:
-        """Check that a leader's new entries have the right version, and no field that is newer than that version."""
+        """Check that a leader's new entries have the right version."""
         for entry in entries:
             written = entry.body[1]  # the entry's cluster version
             version = min(node.log.version_at(entry.index), node.version_max)
@@ -131,8 +124,10 @@ class Versions:
                 text = f"writes entry {entry.index} under cluster version {written}, which is {version} there"
                 raise node.violation("S5", text)
             self._highest_written = max(self._highest_written, written)
-            if written < node.version_max and written < _version_needed(entry) <= node.version_max:
-                raise node.violation("K19", f"writes entry {entry.index} with a field that all nodes will ignore")
+            if written < CLUSTER_VERSION_FLOOR:
+                raise node.violation(
+                    "S5", f"writes entry {entry.index} under cluster version {written}, below the floor"
+                )
 
     # The end
 
@@ -144,20 +139,7 @@ class Versions:
         """
         newest = self._cluster.committed_log.newest.members
         is_possible = self._raises_version and newest.members <= set(healthy) and not newest.voters_outgoing
-        if is_possible and newest.version < CLUSTER_VERSION_NEWEST:
+        if is_possible and newest.version < NEW_VERSION:
             raise Violation(
                 "V1", f"the cluster version is {newest.version} at the end, and every member reads the newest"
             )
-
-
-def _version_needed(entry: Entry) -> int:
-    """Return the first cluster version that has all fields in this entry, whatever version it names."""
-    # Give the entry a head with the newest version, so that the decoder ignores none of its fields.
-    newest = encode_batch_head(TimeNs(0), CLUSTER_VERSION_NEWEST) + entry.body[HEAD_BYTES:]
-    needed = [CLUSTER_VERSION_FIRST]
-    for command in decode_batch(newest).commands:
-        if isinstance(command, SubmitTransfers):
-            needed += [COLUMNS_SINCE[name] for name in command.optional]
-        elif isinstance(command, SubmitTransactions):
-            needed += map(first_version_with, command.transactions)
-    return max(needed)

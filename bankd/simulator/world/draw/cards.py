@@ -1,11 +1,9 @@
 """Draw calls that extend holds, or capture more than a hold has reserved, as card payments do (K61 to K63).
 
-`draw/plan.py` calls `with_cards` for the seeds that `has_cards` selects.
+`draw/plan.py` uses `CardTeller` for the seeds that `has_cards` selects.
 
 These calls replace many of the captures and releases that `HoldTeller` generates. So they too race with expiries, cross
 a midnight, are sent twice, and name holds that have ended or belong to other accounts.
-
-In these runs, the old release supports cluster version 11: every feature except `extend` and `beyond_hold`.
 
 Seeds below `FIRST_SEED` draw none of this, because tests and reports refer to their runs.
 """
@@ -15,11 +13,9 @@ from typing import Final
 import attrs
 
 from bankd.core.ledger.commands import Leg
-from bankd.core.versions import CARDS_SINCE
-from bankd.simulator.world.draw.holds import HoldTeller, has_holds, with_holds
+from bankd.simulator.world.draw.holds import HoldTeller, has_holds
 from bankd.simulator.world.draw.spending import has_spending
 from bankd.simulator.world.draw.transactions import make_leg
-from bankd.simulator.world.plans.plan import Plan
 from bankd.simulator.world.random import Stream
 from bankd.types import BALANCE_MAX, LegKind, TxId
 
@@ -31,10 +27,6 @@ CARDS_PPM: Final = 600_000
 def has_cards(seed: int) -> bool:
     is_possible = seed >= FIRST_SEED and has_holds(seed) and not has_spending(seed)
     return is_possible and Stream(seed, "swarm cards").chance(CARDS_PPM)
-
-
-def with_cards(plan: Plan, count_max: int | None) -> Plan:
-    return attrs.evolve(with_holds(plan, count_max, CardTeller), old_version=CARDS_SINCE - 1)
 
 
 class CardTeller(HoldTeller):

@@ -28,11 +28,10 @@ import attrs
 
 from bankd.core.distance import FAR_IN_FLIGHT_MAX
 from bankd.core.ledger.spilled import FILE_ROWS
-from bankd.core.versions import CLUSTER_VERSION_FIRST, TRANSACTIONS_SINCE
 from bankd.simulator.world.clocks import MS, US, S
 from bankd.simulator.world.draw.absences import draw_absences
 from bankd.simulator.world.draw.calls import draw_operations
-from bankd.simulator.world.draw.cards import has_cards, with_cards
+from bankd.simulator.world.draw.cards import CardTeller, has_cards
 from bankd.simulator.world.draw.damage import Damage, draw_damage, draw_lost_disk
 from bankd.simulator.world.draw.faults import draw_faults
 from bankd.simulator.world.draw.holds import HoldTeller, has_holds, with_holds
@@ -85,7 +84,7 @@ SNAPSHOTS_EVERY: Final = (3, 10, 30, 100, 300)
 SNAPSHOTS_EVERY_AWAY: Final = (3, 10, 30)  # These intervals are for runs in which nodes are away for long.
 SNAPSHOTS_EVERY_BYTES: Final = (64 << 10, 64 << 20)
 SNAPSHOT_CHUNKS_BYTES: Final = (500, 4_000, 512 << 10)
-HISTORY_FILES_ROWS: Final = (20, 60, 300)  # History files are small, so that most runs of the new release have many.
+HISTORY_FILES_ROWS: Final = (20, 60, 300)  # History files are small, so that most runs have many.
 # How many new rows cause a snapshot. Most runs keep the product's value: with a snapshot for each of the small history
 # files above, no log would grow long.
 SNAPSHOTS_ROWS: Final = (300, FILE_ROWS, FILE_ROWS)
@@ -153,8 +152,7 @@ def draw(seed: int, *, nodes_count: int | None = None, safety_ns: int = SAFETY_N
     if has_absences:
         faults += draw_absences(Stream(seed, "swarm absences"), nodes, product, safety_ns)
 
-    # `upgraded` are the nodes that start with the new release. A seed below FIRST_SEED runs only the old release. Of
-    # the later seeds, some upgrade nodes during the run, and the others run the new release from the start.
+    # `upgraded` are the nodes that start with the new release. Most runs have only the old one, this program.
     upgraded = frozenset[NodeId]()
     upgrades_stream = Stream(seed, "swarm upgrades")
     if seed >= FIRST_SEED and upgrades_stream.chance(UPGRADES_PPM):
@@ -162,8 +160,6 @@ def draw(seed: int, *, nodes_count: int | None = None, safety_ns: int = SAFETY_N
         faults += upgrade_faults
         if not transacts:
             operations = tuple(with_memos(upgrades_stream, operations))
-    elif seed >= FIRST_SEED:
-        upgraded = frozenset(nodes)
 
     limits = draw_limits(stream, tight=tight)
     history_stream = Stream(seed, "swarm history")
@@ -188,7 +184,6 @@ def draw(seed: int, *, nodes_count: int | None = None, safety_ns: int = SAFETY_N
         stays_down=frozenset(stays_down),
         joining=frozenset(joining),
         upgraded=upgraded,
-        old_version=TRANSACTIONS_SINCE - 1 if transacts else CLUSTER_VERSION_FIRST,
     )
     return _with_calls_of_features(plan, count_max)
 
@@ -199,7 +194,7 @@ def _with_calls_of_features(plan: Plan, count_max: int | None) -> Plan:
     if has_spending(seed):
         return with_spending(plan, count_max, LoanTeller if has_waterfalls(seed) else SpendTeller)
     if has_cards(seed):
-        return with_cards(plan, count_max)
+        return with_holds(plan, count_max, CardTeller)
     with_calls = with_holds(plan, count_max, HoldTeller) if has_holds(seed) else plan
     return with_periods(with_calls, plan.traits) if has_periods(seed) else with_calls
 

@@ -4,8 +4,6 @@ Clients keep opening grants that end soon. They spend from the latest grants in 
 before and after the end. The calls of `HoldTeller` go on meanwhile. These calls retry, refund, capture and release the
 legs of chains, and they freeze, limit and close the grants.
 
-In these runs, the old release supports cluster version 9: every feature except chains and `spend_until`.
-
 Seeds below `FIRST_SEED` draw none of this, because tests and reports refer to their runs.
 
 See docs/reference/rules.md for codes such as K52.
@@ -17,7 +15,6 @@ from typing import Any, Final
 import attrs
 
 from bankd.core.ledger.commands import Leg, Transaction
-from bankd.core.versions import SPENDING_SINCE
 from bankd.simulator.world.clocks import DAY_NS, EPOCH_NS, MS, S
 from bankd.simulator.world.draw.holds import HoldTeller, has_holds, with_hasty_leader
 from bankd.simulator.world.draw.transactions import CLIENTS, draw_moments, given, make_leg
@@ -59,15 +56,12 @@ def with_spending(plan: Plan, count_max: int | None, kind: "type[SpendTeller]") 
     drawn = teller.operations(first_calls_ns, moments, clients)
     operations = [operation for operation in drawn if operation.at_ns < safety_ns]
     operations.sort(key=lambda operation: operation.at_ns)
-    # The old release supports the last cluster version that lacks this teller's features.
-    plan = attrs.evolve(plan, clients=clients, operations=tuple(operations), old_version=kind.since - 1)
+    plan = attrs.evolve(plan, clients=clients, operations=tuple(operations))
     return with_hasty_leader(plan)
 
 
 class SpendTeller(HoldTeller):
     """Draws the calls of `HoldTeller`, with grants and chains among them. The log's time begins at `start_ns`."""
-
-    since = SPENDING_SINCE  # the cluster version that its calls need
 
     def __init__(self, stream: Stream, faults: Sequence[Fault], start_ns: int = 0) -> None:
         super().__init__(stream, faults)

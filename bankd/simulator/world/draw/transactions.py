@@ -118,7 +118,6 @@ class Teller:
         if self._calls < 4 or self._one_in(9):
             codes = ("", *EXPONENTS) if self._calls < 40 else (self._currency_of[self._stream.pick(tuple(ACCOUNTS))],)
             return Submit(tuple(transaction for code in codes for transaction in self._setup(code)))
-        # An `Open` needs no transactions, so it also works in a cluster whose version has not been raised yet.
         if self._one_in(4 if self._calls < 30 else 30):
             name = self._stream.pick(("a0", "a1", "a2", *self._new_accounts[-1:]))
             return Open(AccountId(name), self._amount(), self._new_id())
@@ -199,7 +198,7 @@ class Teller:
         return self._batch([self._row() for _ in range(self._stream.pick((1, 1, 3, 8)))])
 
     def _old_move(self) -> Move:
-        """Draw a batch that names no currency, so that it also works before a cluster upgrade."""
+        """Draw a batch that names no currency."""
         pairs = [self._stream.shuffled(("a0", "a1", "a2", self._stream.pick(("ax", "y0"))))[:2] for _ in range(4)]
         legs = [make_leg(LegKind.TRANSFER, source, target, self._amount()) for source, target in pairs]
         return self._batch([(self._remember(Transaction(self._new_id(), (leg,))).tx_id, leg) for leg in legs])

@@ -1,6 +1,7 @@
 """Draw upgrades: nodes get the new release while the cluster serves, and operators raise the cluster version.
 
-The cluster version can rise only when all members support it.
+The new release is a pretend next one (`plans.plan.NEW_VERSION`). The cluster gets its version only when all members
+support it.
 
 There are three kinds of runs:
 
@@ -12,15 +13,10 @@ There are three kinds of runs:
 In each kind, nodes may be downgraded, alone or together. A node that is downgraded after the version was raised cannot
 take part until it is upgraded again.
 
-Clients send some transfers with a memo, which the first cluster version does not record. Some of these transfers also
-have a reference, or reverse an earlier transfer. Runs with transactions have calls of their own (`transactions.py`).
+Clients send some transfers with a memo. Some of these transfers also have a reference, or reverse an earlier transfer.
+Runs with transactions have calls of their own (`transactions.py`).
 
 Seeds below `FIRST_SEED` draw no upgrades. Tests and reports refer to their runs, so those must not change.
-
-In a run without any new release, old releases compare their clocks as new ones do, so that most runs check the
-timestamps of log entries (K15).
-
-See docs/reference/rules.md for K15.
 """
 
 from collections.abc import Iterable, Iterator, Sequence

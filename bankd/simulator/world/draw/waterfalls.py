@@ -8,8 +8,6 @@ Clients keep borrowing on a few debts, and repay them from grants or from outsid
 meanwhile. They retry and refund the waterfalls. They also freeze, limit and close the debts, and place holds for them.
 FUNDER is the account for money from outside, and PAID and REVENUE are plain accounts that receive payments.
 
-In these runs, the old release supports cluster version 10: every feature except `to_ceiling` and `at_most`.
-
 Seeds below `FIRST_SEED` draw none of this, because tests and reports refer to their runs.
 """
 
@@ -19,7 +17,6 @@ from typing import Final
 import attrs
 
 from bankd.core.ledger.commands import Leg
-from bankd.core.versions import WATERFALLS_SINCE
 from bankd.simulator.world.draw.spending import FUNDER, PAID, REVENUE, SpendTeller, has_spending
 from bankd.simulator.world.draw.transactions import make_leg
 from bankd.simulator.world.plans.plan import Fault
@@ -39,8 +36,6 @@ def has_waterfalls(seed: int) -> bool:
 
 class LoanTeller(SpendTeller):
     """Draws the calls of `SpendTeller`, with debts, waterfalls and caps among them."""
-
-    since = WATERFALLS_SINCE  # the cluster version that its calls need
 
     def __init__(self, stream: Stream, faults: Sequence[Fault], start_ns: int = 0) -> None:
         super().__init__(stream, faults, start_ns)

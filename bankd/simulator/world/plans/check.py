@@ -12,7 +12,6 @@ from typing import Final
 import attrs
 
 from bankd.core.velocity import NO_LIMITS, unpack_limits
-from bankd.core.versions import CLUSTER_VERSION_FIRST, CLUSTER_VERSION_NEWEST, TRANSACTIONS_SINCE
 from bankd.simulator.history.records import Open
 from bankd.simulator.world.clocks import DAY_NS
 from bankd.simulator.world.plans.plan import DISK_OPERATIONS, Ask, FailingDisk, LinkFault, Move, OlderCopy, Plan, Submit
@@ -25,9 +24,6 @@ CLIENTS_MAX: Final = 1_000
 NAME_CHARACTERS_MAX: Final = 64
 YEAR_NS: Final = 365 * DAY_NS
 COUNT_MAX: Final = 2**62
-# A run may simulate nodes of an old release. `plan.old_version`, the newest cluster version that this release supports,
-# must be one of these.
-OLD_VERSIONS: Final = (CLUSTER_VERSION_FIRST, *range(TRANSACTIONS_SINCE - 1, CLUSTER_VERSION_NEWEST))
 # The lowest and highest value of a field of this name, where the default range of `_numbers` does not fit.
 LIMITS: Final[Mapping[str, tuple[int, int]]] = {
     "heartbeat_ns": (1_000_000, DAY_NS),
@@ -50,8 +46,6 @@ def _broken_rules(plan: Plan) -> Iterator[str]:
     yield from _nodes(plan)
     if not 0 <= plan.clients <= CLIENTS_MAX:
         yield f"clients: 0 to {CLIENTS_MAX}, not {plan.clients}"
-    if plan.old_version not in OLD_VERSIONS:
-        yield f"old-version: {', '.join(map(str, OLD_VERSIONS[:-1]))} or {OLD_VERSIONS[-1]}, not {plan.old_version}"
     if not 0 < plan.safety_ns <= DAY_NS:  # This is the first part of a run, in which faults and calls happen.
         yield "safety: longer than 0s, and a day at most"
     if not 0 <= plan.idle_ns <= DAY_NS:

@@ -16,18 +16,14 @@ import attrs
 
 from bankd.core.ledger.commands import Transaction
 from bankd.core.ledger.spilled import FILE_ROWS
-from bankd.core.versions import (
-    CARDS_SINCE,
-    CLUSTER_VERSION_FIRST,
-    CLUSTER_VERSION_NEWEST,
-    HOLDS_SINCE,
-    PERIODS_SINCE,
-    SPENDING_SINCE,
-    TRANSACTIONS_SINCE,
-    WATERFALLS_SINCE,
-)
+from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.simulator.history.records import Balance, Open, OutcomeOf
-from bankd.types import LINEARIZABLE, AccountId, AtLeast, Bounded, LegKind, LogIndex, NodeId, ReadMode, Stale, TxId
+from bankd.types import LINEARIZABLE, AccountId, AtLeast, Bounded, LogIndex, NodeId, ReadMode, Stale, TxId
+
+# The newest cluster version of each of the two releases in a run (`core.versions`). The *old* release is this program.
+# The *new* release is a pretend next one, whose version has the same formats under a new number.
+OLD_VERSION: Final = CLUSTER_VERSION_NEWEST
+NEW_VERSION: Final = CLUSTER_VERSION_NEWEST + 1
 
 Link = tuple[NodeId, NodeId]  # A link is named by its sender and its receiver.
 # These disk operations can be made to fail.
@@ -312,21 +308,6 @@ class Submit:
     unforced: frozenset[AccountId] = frozenset()
 
 
-def first_version_with(transaction: Transaction) -> int:
-    """Return the first cluster version that has all the legs of a transaction."""
-    if any(leg.kind is LegKind.EXTEND or "beyond_hold" in leg.values for leg in transaction.legs):
-        return CARDS_SINCE
-    if any("to_ceiling" in leg.values or "at_most" in leg.values for leg in transaction.legs):
-        return WATERFALLS_SINCE
-    if any("continues" in leg.values or "spend_until" in leg.values for leg in transaction.legs):
-        return SPENDING_SINCE
-    if any(leg.kind is LegKind.CLOSE_PERIOD for leg in transaction.legs):
-        return PERIODS_SINCE
-    kinds = (LegKind.HOLD, LegKind.CAPTURE, LegKind.RELEASE)
-    needs_holds = any(leg.kind in kinds or "velocity" in leg.values for leg in transaction.legs)
-    return HOLDS_SINCE if needs_holds else TRANSACTIONS_SINCE
-
-
 @attrs.frozen
 class Ask:
     """A query other than for a balance or a transfer's outcome. Recorded client histories leave it out.
@@ -368,8 +349,7 @@ class Plan:
     docs/reference/guarantees.md).
 
     `joining` nodes are not members at first: they start with an empty log and wait to be added. `upgraded` nodes run
-    the new release from the beginning. The other nodes run the old release, which supports the cluster versions up to
-    `old_version` (`core.versions`).
+    the new release from the beginning. The other nodes run the old release (see OLD_VERSION).
     """
 
     seed: int
@@ -386,12 +366,11 @@ class Plan:
     stays_down: frozenset[NodeId] = frozenset()  # This minority is not repaired.
     joining: frozenset[NodeId] = frozenset()
     upgraded: frozenset[NodeId] = frozenset()
-    old_version: int = CLUSTER_VERSION_FIRST
     idle_ns: int = 0  # After the last call, the cluster runs this much longer. Holds must expire meanwhile (K40).
 
     def version_of(self, node: NodeId) -> int:
         """Return the newest cluster version that a node reads at the beginning."""
-        return CLUSTER_VERSION_NEWEST if node in self.upgraded else self.old_version
+        return NEW_VERSION if node in self.upgraded else OLD_VERSION
 
     def traits_of(self, node: NodeId) -> NodeTraits:
         return self.traits[self.nodes.index(node)] if self.traits else NodeTraits()

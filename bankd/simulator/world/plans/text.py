@@ -19,7 +19,7 @@ In this example, faults happen in the first 40 seconds (`safety`). Then all node
 `loads(dumps(plan)) == plan` for every plan.
 
 A setting that a text leaves out gets its default. But `dumps` writes even the settings that have their defaults, so
-that a saved text stays the same run when a default changes. The exceptions are `old-version` and `idle`.
+that a saved text stays the same run when a default changes. The exception is `idle`.
 
 `EVERY_LINE` in tests/simulator/world/plans/test_text.py is a plan with every kind of line.
 
@@ -27,8 +27,7 @@ that a saved text stays the same run when a default changes. The exceptions are 
   begins at 22:13:20 UTC on Tuesday, 14 November 2023.
 - Requests of an operator (`hand-over`, `add-node`, `remove-node`, `replace-node`, `raise-version`) may be refused, or
   not finish within their duration.
-- `old-version` is the newest cluster version that the old release reads. Nodes run the old release unless the plan
-  lists them as `upgraded`, or upgrades them later.
+- Nodes run this release. Those that the plan lists as `upgraded`, or upgrades later, run a pretend next release.
 - `idle` is how long the cluster runs on after the last call. Another node is asked to lead for that time.
 - transaction_text.py explains the calls `submit` and `ask`.
 
@@ -121,7 +120,7 @@ class PlanFormat(Generic[P]):
         """Return the line of one setting, or "" if it is left out."""
         field = self.lines[word]
         match value:
-            case int() if value == self.fields[field].default and word in ("old-version", "idle"):
+            case int() if value == self.fields[field].default and word == "idle":
                 return ""
             case int():
                 return f"{word} {words.number(field, value)}"
@@ -379,7 +378,6 @@ FORMAT: Final = PlanFormat(
         "nodes": "nodes",
         "joining": "joining",
         "upgraded": "upgraded",
-        "old-version": "old_version",
         "clients": "clients",
         "safety": "safety_ns",
         "idle": "idle_ns",

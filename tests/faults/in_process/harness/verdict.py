@@ -22,6 +22,7 @@ from bankd.storage.replica.start import open_disk
 from bankd.testing.in_process.world import ELECTION_TIMEOUT_S, PATIENCE_S
 from bankd.types import ROW_ID_CONFLICT, LogIndex
 from bankd.wire.entries import decode_batch
+from tests.faults.in_process.steps import NEW
 
 DRIFT_PPM_MAX = 200_000  # worlds have clocks that run fast or slow by as much as a tenth, and more
 FINDINGS_SHOWN = 10
@@ -89,7 +90,7 @@ class Kept:
 
 
 def _what_is_on(host):
-    opened = open_disk(host.config, host.disk, lambda: 1)
+    opened = open_disk(host.config, host.disk, lambda: 1, version_max=NEW)
     opened.close()
     files = () if opened.restored is None else opened.restored.state.header.files
     return Kept(opened.restored, opened.recovered, HistoryFiles(opened.store.history, files))
@@ -110,7 +111,7 @@ def _ledger_on(disks, commit_index):
         if index > furthest.covered_index:
             entry = max(copies, key=copies.count)
             if entry.type is EntryType.COMMANDS:
-                batch = decode_batch(entry.body)
+                batch = decode_batch(entry.body, NEW)
                 apply_entry(ledger, furthest.history, index, batch.time_ns, batch.commands)
             else:
                 ledger.skip(index)

@@ -68,21 +68,8 @@ def pay(*sources):
 CREATE = Method.CREATE_ACCOUNT, codec.encode_create_account("a", 9, None)
 
 
-async def install(world, reads):
-    """Start all nodes with a program that reads this cluster version."""
-    for host in world.hosts.values():
-        if host.running:
-            await host.shut_down()
-        host.reads = reads
-    await world.start()
-    await world.wait_leader()
-    await wait_version(world, 2)
-
-
 async def wait_version(world, version):
-    await world.wait_until(
-        lambda: all(world.node(node_id).replica.raft.committed_version >= version for node_id in NODES)
-    )
+    await world.wait_until(lambda: min(world.node(name).replica.raft.committed_version for name in NODES) >= version)
 
 
 def submit(tx_id, *legs):

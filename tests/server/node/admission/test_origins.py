@@ -4,8 +4,8 @@ import pytest
 import trio
 
 from bankd.core.ledger.commands import Leg
-from bankd.core.versions import CLUSTER_VERSION_NEWEST, HOLDS_SINCE, NEWEST_VERSIONS, TRANSACTIONS_SINCE
-from bankd.errors import ProtocolError, Unavailable
+from bankd.core.versions import NEWEST_VERSIONS
+from bankd.errors import ProtocolError
 from bankd.server.auth.roles import Rights, Role
 from bankd.server.node.admission.writes import authorize_write
 from bankd.server.node.tasks.watched_files import CHECK_INTERVAL_S
@@ -17,17 +17,14 @@ from bankd.wire.peers.origins import join_checked, origin_of, split_checked
 from bankd.wire.transactions import decode_transactions_done
 from tests.faults.in_process.harness.world import NODES
 from tests.server.node.admission.protected import (
-    CREATE,
     TOKENS,
     callers_of,
     connect,
     forced,
-    install,
     opening,
     protect,
     reason,
     submit,
-    wait_version,
 )
 from tests.server.node.admission.protected import certificates as certificates
 from tests.server.node.admission.protected import tokens as tokens
@@ -115,22 +112,6 @@ async def test_manager_forces_holds_and_captures_past_no_freeze_of_others(world,
     assert await outcome(manager, "in paid", LegKind.CAPTURE, "other", "shop-1", hold="in") is Reason.ACCOUNT_FROZEN
 
 
-@pytest.mark.clusters
-@in_world()
-async def test_no_node_passes_a_hold_to_a_leader_from_before_holds(world):
-    await install(world, HOLDS_SINCE - 1)
-    await wait_version(world, HOLDS_SINCE - 1)
-    leader, newer = await world.wait_leader(), world.followers()[0]
-    await world.hosts[newer].shut_down()
-    world.hosts[newer].reads = HOLDS_SINCE
-    await world.start(newer)
-    await trio.sleep(3)
-    for leg in (Leg(LegKind.HOLD, "a", "b", 5), opening("a", velocity="none")):
-        assert await reason(await world.dial(newer), *submit("new", leg)) == "CLUSTER_VERSION_TOO_LOW"
-    assert await reason(await world.dial(newer), *submit("new", opening("a"))) == ""
-    assert world.node(leader).replica.ledger.transfer_count == 1
-
-
 @pytest.mark.slow
 @in_world()
 async def test_client_that_names_an_origin_loses_its_connection(world):
@@ -143,46 +124,12 @@ async def test_client_that_names_an_origin_loses_its_connection(world):
     assert world.node(leader).replica.ledger.transfer_count == 0
 
 
-@pytest.mark.faults
-@in_world()
-async def test_callers_are_recorded_from_the_raise_on_and_older_leaders_work_before(world, certificates, tokens):
-    protect(world, certificates, tokens)
-    await install(world, TRANSACTIONS_SINCE - 1)
-    admin = await connect(world, certificates, await world.wait_leader(), TOKENS[Role.ADMIN])
-    assert await reason(admin, *CREATE) == ""
-    for number, node_id in enumerate([*world.followers(), await world.wait_leader()]):
-        await world.hosts[node_id].shut_down()
-        world.hosts[node_id].reads = CLUSTER_VERSION_NEWEST
-        await world.start(node_id)
-        await trio.sleep(3)
-        for role in (Role.ADMIN, Role.TELLER):
-            caller = await connect(world, certificates, node_id, TOKENS[role])
-            assert await reason(caller, *pay(f"before {number} {role}")) == ""
-            assert await reason(caller, *submit("new", opening("mine"))) == "CLUSTER_VERSION_TOO_LOW"
-            await trio.sleep(1)
-            assert callers_of(world, f"before {number} {role}") == ("",)
-    await world.wait_leader()
-    admin = await connect(world, certificates, world.followers()[0], TOKENS[Role.ADMIN])
-    await admin.send(Method.UPGRADE_CLUSTER, b"")
-    await admin.send(*pay("meanwhile"))
-    await wait_version(world, TRANSACTIONS_SINCE)
-    teller = await connect(world, certificates, world.followers()[0], TOKENS[Role.TELLER])
-    assert await reason(teller, *pay("after")) == ""
-    await trio.sleep(1)
-    assert callers_of(world, "meanwhile") in {("",), ("admin",)}
-    assert callers_of(world, "after") == ("teller",)
-    assert len({node.replica.ledger.digest for node in world.running()}) == 1
-
-
 @pytest.mark.slow
 @in_world()
-async def test_first_write_of_a_new_cluster_may_be_a_transaction_and_waits_for_the_last_member(world):
+async def test_first_write_of_a_new_cluster_may_be_a_transaction_although_a_member_is_missing(world):
     await world.start(*NODES[:2])
     await world.wait_leader()
     async with world.client(*NODES[:2]) as user:
-        with pytest.raises(Unavailable, match="all of its members"):
-            await user.bank.add_currency("JPY", exponent=0, timeout_s=1)
-        await world.start(NODES[2])
         await user.bank.add_currency("JPY", exponent=0)
         assert len(await user.bank.list_currencies()) == 2
 

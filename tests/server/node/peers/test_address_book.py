@@ -2,6 +2,7 @@
 
 import pytest
 
+from bankd.core.versions import CLUSTER_VERSION_FLOOR
 from bankd.server.node.peers.address_book import AddressBook
 from bankd.types import Start
 from bankd.wire.hello import Hello, PeerRole
@@ -113,9 +114,28 @@ def test_new_directory_needs_a_later_configuration_and_a_known_member_as_witness
     book.set_members({N2: "n2:1", "n3": "n3:1"}, {N2: A, "n3": 0x33})
     ours = Hello(PeerRole.PEER, "main", 7, "n1", 0x11, configuration_index=9)
     recovered = Hello(
-        PeerRole.PEER, "main", 7, N2, B, configuration_index=20, added_index=added_index, directory_ids=(B,)
+        PeerRole.PEER,
+        "main",
+        7,
+        N2,
+        B,
+        configuration_index=20,
+        added_index=added_index,
+        directory_ids=(B,),
+        cluster_version_max=CLUSTER_VERSION_FLOOR,
     )
     assert book.check_hello(ours, recovered).reason == "NODE_ID_REUSED"
-    book.check_hello(ours, Hello(PeerRole.PEER, "main", 7, *witness, configuration_index=20, directory_ids=(B,)))
+    book.check_hello(
+        ours,
+        Hello(
+            PeerRole.PEER,
+            "main",
+            7,
+            *witness,
+            configuration_index=20,
+            directory_ids=(B,),
+            cluster_version_max=CLUSTER_VERSION_FLOOR,
+        ),
+    )
     assert (book.check_hello(ours, recovered) is None) is is_accepted
     assert (book.check_dialled(N2, ours, recovered) is None) is is_accepted

@@ -11,6 +11,7 @@ import pytest
 import trio
 import trio.testing
 
+from bankd.core.versions import CLUSTER_VERSION_FLOOR
 from bankd.errors import Code, NodeCopied, Refusal
 from bankd.server.node.peers.address_book import AddressBook
 from bankd.server.node.peers.copies import PROBE_S, REFUSAL_S, CopyGuard
@@ -26,7 +27,16 @@ OTHER_REFUSAL = Refusal(Code.FAILED_PRECONDITION, "WRONG_NODE", "")
 
 def started(node_id, *nonces, reaches=None, **changes):
     endpoints = tuple(Endpoint(*pair) for pair in (reaches or {}).items())
-    hello = Hello(PeerRole.PEER, "bank", CLUSTER_ID, node_id, int(node_id[1:]), boots=len(nonces), nonces=nonces)
+    hello = Hello(
+        PeerRole.PEER,
+        "bank",
+        CLUSTER_ID,
+        node_id,
+        int(node_id[1:]),
+        boots=len(nonces),
+        nonces=nonces,
+        cluster_version_max=CLUSTER_VERSION_FLOOR,
+    )
     return attrs.evolve(hello, endpoints=endpoints, **changes)
 
 

@@ -18,6 +18,7 @@ from bankd.core.gossip.messages import (
     MemberRole,
     MemberState,
 )
+from bankd.core.versions import CLUSTER_VERSION_FLOOR
 from bankd.server.node.io.environment import system_environment
 from bankd.server.node.io.receiver import Receiver
 from bankd.server.node.peers.gossip_sender import MESSAGES_WAITING_MAX, PONG_TIMEOUT_S, GossipSender
@@ -36,7 +37,7 @@ ME = Claim("n1", 1, 1, "n1:1", MemberState.ALIVE, MemberRole.VOTER)
 
 
 def hello_of(name, role=PeerRole.PEER):
-    return Hello(role, "test", CLUSTER_ID, name, 1)
+    return Hello(role, "test", CLUSTER_ID, name, 1, cluster_version_max=CLUSTER_VERSION_FLOOR)
 
 
 class Neighbours:

@@ -7,6 +7,7 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
+from bankd.core.versions import CLUSTER_VERSION_FLOOR
 from bankd.errors import Code
 from bankd.server.node.io.environment import system_environment
 from bankd.server.node.io.receiver import Receiver
@@ -31,7 +32,16 @@ FAR_S = 1e6
 
 
 def hello_of(node_id):
-    return Hello(PeerRole.PEER, "test", 1, node_id, 7, leader_id=PEER, leader_address="n2:1")
+    return Hello(
+        PeerRole.PEER,
+        "test",
+        1,
+        node_id,
+        7,
+        leader_id=PEER,
+        leader_address="n2:1",
+        cluster_version_max=CLUSTER_VERSION_FLOOR,
+    )
 
 
 async def ignore_refusal(peer, address, refusal, ours):

@@ -5,7 +5,6 @@ seed 42
 nodes n1 n2 n3 n4
 joining n4
 upgraded n1
-old-version 6
 clients 3
 safety 40s
 idle 10s

@@ -30,7 +30,6 @@ from tests.simulator.world.plans.samples import EVERY_LINE
     ("move tx-17 a1 a2 500", "move", "client 2 at 0.3s: a move must have at least one row"),
     ("move tx-17 a1 a2 500", "move tx-17 a1 a2 9223372036854775808",
      "client 2 at 0.3s: an amount does not fit in 64 bits"),
-    ("old-version 6", "old-version 5", "old-version: 1, 6, 7, 8, 9, 10 or 11, not 5"),
     ("idle 10s", "idle -1s", "idle: 0s to a day"),
     ("expires_in_ms=250", "expires_in_ms=-1", "client 1 at 23.5s: an expires_in_ms that is negative"),
     ("out,day,0,500,", "out,day,0,9999999999999999999,", "client 1 at 23.5s: an amount or a bound does not fit in 64"),

@@ -99,7 +99,7 @@ class LogCompaction:
                 text = f"finds {left} files of its log that hold nothing after {before.deleted_index}"
                 raise node.violation("B1", text)
         self._lost_power.discard(node.name)
-        self._processes[node.name] = ProcessSnapshots(self._milestones(node, node.applied_index))
+        self._processes[node.name] = ProcessSnapshots(self._milestones(node.applied_index))
 
     def turned(self, node: NodeRecord, replica: Replica, events: Sequence[Event], effects: Effects) -> None:
         """Check a turn: the snapshots that ended in it, the one that began in it, and whether one is overdue.
@@ -126,17 +126,17 @@ class LogCompaction:
             new_files = (state.head.transfers - state.first_row) // self._history_file_rows
             new_files += (state.head.requests - state.first_request) // requests_per_file
             process.duration_ns_max = self._duration_ns_max + new_files * self._history_file_ns
-            process.milestones = self._milestones(node, process.in_progress)
+            process.milestones = self._milestones(process.in_progress)
         wrong = wrong or self._check_pace(node, process, is_forgetting=replica.snapshots.can_forget)
         if wrong is not None:
             raise node.violation("B1", wrong)
 
-    def _milestones(self, node: NodeRecord, index: LogIndex) -> int:
+    def _milestones(self, index: LogIndex) -> int:
         """Return the number of milestones up to `index`.
 
         There are two kinds. An *ordinary* milestone follows from the length of the log. Entries and their bytes both
         count towards it: with limits of 1,000 entries and 10 MB, the first is reached after 600 entries that have 4 MB.
-        A node whose release has history files also has the milestones of `_is_history_milestone`.
+        The other kind is that of `_is_history_milestone`.
         """
         entries, size_bytes = index, self._bank.commands_bytes[index]
         # The progress is entries / entries_max + size_bytes / bytes_max, over a common denominator to avoid floats.
@@ -144,8 +144,7 @@ class LogCompaction:
         while len(self._history_milestones) <= index:  # Extend the cache of running totals up to `index`.
             is_milestone = self._is_history_milestone(index=len(self._history_milestones))
             self._history_milestones.append(self._history_milestones[-1] + int(is_milestone))
-        history_milestones = self._history_milestones[index] if node.version_max >= HISTORY_SINCE else 0
-        return progress // (self._entries_max * self._bytes_max) + history_milestones
+        return progress // (self._entries_max * self._bytes_max) + self._history_milestones[index]
 
     def _is_history_milestone(self, index: int) -> bool:
         """Whether this entry is a milestone for history files.
@@ -183,7 +182,7 @@ class LogCompaction:
     ) -> str | None:
         if process.in_progress is not None:
             return f"begins a snapshot, and one at {process.in_progress} is in progress"
-        is_due = self._milestones(node, index) > self._milestones(node, LogIndex(index - 1))
+        is_due = self._milestones(index) > self._milestones(LogIndex(index - 1))
         # A chunk without data means that the node could not read its snapshot, and must replace it.
         if not is_due and not any(isinstance(event, ChunkRead) and event.data is None for event in events):
             return f"begins a snapshot at {index}, where none is due"
@@ -204,7 +203,7 @@ class LogCompaction:
                 process.in_progress = None
             if isinstance(event, SnapshotSealed | SnapshotReceived):
                 process.deleted_index = event.covered_index
-                process.milestones = max(process.milestones, self._milestones(node, event.snapshot.index))
+                process.milestones = max(process.milestones, self._milestones(event.snapshot.index))
                 # Two snapshots cover the log up to `covered_index`. It must be compacted that far, except for entries
                 # that are not durable yet (after `stable_index`), or that follow a snapshot in transit.
                 due = min([event.covered_index, node.stable_index, *in_transit])
@@ -241,7 +240,7 @@ class LogCompaction:
         """Check that a snapshot that is due has begun, and that one in progress does not take too long."""
         duration_ns = self._cluster.now_ns - process.begun_ns
         if process.in_progress is None:
-            if self._milestones(node, node.applied_index) > process.milestones and not is_forgetting:
+            if self._milestones(node.applied_index) > process.milestones and not is_forgetting:
                 return f"has applied {node.applied_index}, and begins no snapshot that became due up to there"
         elif duration_ns > process.duration_ns_max and not self._had_faults(node.name):
             return f"began a snapshot at {process.in_progress} {duration_ns // 1_000_000} ms ago"

@@ -4,27 +4,21 @@ The other checkers compare the states and answers of nodes with this bank. While
 these rules of docs/reference/rules.md:
 
 - K15: the timestamps of entries must strictly increase.
-- K19, K20: a transfer in an entry of an older cluster version has none of the later fields, whatever its client sent.
-  The reference bank drops these fields, so a node that keeps one differs from it.
 - No entry may have an invalid transaction.
 """
 
 from bisect import bisect_right
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
-import attrs
-
-from bankd.core.ledger.commands import Command, Malformed, Outcome, SubmitTransactions, SubmitTransfers
+from bankd.core.ledger.commands import Command, Malformed, Outcome, SubmitTransactions
 from bankd.core.raft.messages import Entry, EntryType
 from bankd.simulator.reference.bank import ReferenceBank
 from bankd.simulator.reference.reads import BankAt
 from bankd.simulator.reference.validity import broken_rule
 from bankd.simulator.world.checkers.records import Violation
+from bankd.simulator.world.plans.plan import NEW_VERSION
 from bankd.types import LogIndex
-from bankd.wire.entries import decode_batch, decode_configuration, encode_configuration
-
-# The cluster version that brought each column of a batch of transfers.
-COLUMNS_SINCE: Final = {"memo": 2, "reference": 4, "reverses": 4, "currency": 7, "caller": 7}
+from bankd.wire.entries import decode_batch
 
 
 class Counts(NamedTuple):
@@ -38,21 +32,13 @@ class Counts(NamedTuple):
     holds_due: int = 0  # open holds whose expiry time has come
 
 
-class _ConfigurationEntry(NamedTuple):
-    """A committed Raft configuration, in the two encodings that `Bank.configurations` returns."""
-
-    log_index: LogIndex
-    as_written: bytes
-    with_version: bytes
-
-
 class Bank(ReferenceBank):
     def __init__(self) -> None:
         super().__init__()
         self.outcomes: dict[LogIndex, list[Outcome]] = {}  # of entries with commands
         self.commands_bytes = [0]  # by index: the total size of the commands in all entries up to that one
         self.counts = [Counts()]  # by index
-        self._configurations: list[_ConfigurationEntry] = []
+        self._configurations: list[Entry] = []
         self._last_read: tuple[LogIndex, BankAt] | None = None
 
     def at(self, index: LogIndex) -> BankAt:
@@ -66,7 +52,7 @@ class Bank(ReferenceBank):
         size = len(entry.body) if entry.type is EntryType.COMMANDS else 0
         self.commands_bytes.append(self.commands_bytes[-1] + size)
         if entry.type is EntryType.CONFIG:
-            self._configurations.append(_ConfigurationEntry(entry.index, entry.body, self._with_version(entry.body)))
+            self._configurations.append(entry)
         if entry.type is EntryType.COMMANDS:
             self._apply_commands(entry)
         holds = self.books.holds.values()
@@ -75,16 +61,13 @@ class Bank(ReferenceBank):
         self.counts.append(Counts(len(self.history), len(self.requests), accounts, len(holds), self.holds_placed, due))
 
     def _apply_commands(self, entry: Entry) -> None:
-        batch = decode_batch(entry.body)
+        batch = decode_batch(entry.body, NEW_VERSION)
         if batch.time_ns <= self.time_ns:
             raise Violation("K15", f"entry {entry.index} is stamped {batch.time_ns}, not after {self.time_ns}")
         self.begin_entry(entry.index, batch.time_ns)
-        self.outcomes[entry.index] = [self._decide_logged(command, batch.version) for command in batch.commands]
+        self.outcomes[entry.index] = [self._decide_logged(command) for command in batch.commands]
 
-    def _decide_logged(self, command: Command, version: int) -> Outcome:
-        if isinstance(command, SubmitTransfers):
-            known = {name: column for name, column in command.optional.items() if version >= COLUMNS_SINCE[name]}
-            command = attrs.evolve(command, optional=known)
+    def _decide_logged(self, command: Command) -> Outcome:
         outcome = self.decide(command)
         if isinstance(command, SubmitTransactions) and isinstance(outcome, Malformed):
             invalid = next(filter(broken_rule, command.transactions))
@@ -92,24 +75,7 @@ class Bank(ReferenceBank):
             raise Violation(broken_rule(invalid) or "", text)
         return outcome
 
-    def configurations(self, index: LogIndex) -> tuple[bytes, bytes]:
-        """Return the newest configuration up to `index` in two forms: as it was written, and with the cluster version.
-
-        The forms differ if a leader on the old release wrote the entry after the version was raised. Only new releases
-        add the version.
-        """
-        count = bisect_right(self._configurations, index, key=lambda known: known.log_index)
-        if count == 0:
-            return b"", b""
-        newest = self._configurations[count - 1]
-        return newest.as_written, newest.with_version
-
-    def _with_version(self, body: bytes) -> bytes:
-        """Return an encoded configuration, with its cluster version raised to the previous one's if it is lower."""
-        configuration, addresses = decode_configuration(body)
-        if not self._configurations:
-            return body
-        previous, _ = decode_configuration(self._configurations[-1].with_version)
-        if configuration.version >= previous.version:
-            return body
-        return encode_configuration(attrs.evolve(configuration, version=previous.version), addresses)
+    def configuration(self, index: LogIndex) -> bytes:
+        """Return the newest configuration up to `index`, as it was written."""
+        count = bisect_right(self._configurations, index, key=lambda entry: entry.index)
+        return self._configurations[count - 1].body if count else b""

@@ -23,7 +23,6 @@ from bankd.core.raft.messages import SnapshotRef
 from bankd.core.replica.core import Replica
 from bankd.core.replica.effects import Effects, SnapshotDue
 from bankd.core.replica.events import Event, SnapshotReceived, SnapshotSealed
-from bankd.core.versions import CLUSTER_VERSION_FIRST
 from bankd.simulator.world.checkers.records import SNAPSHOTS_KEPT, ClusterRecord, NodeRecord
 from bankd.simulator.world.checkers.state.bank import Bank
 from bankd.simulator.world.checkers.state.history_files import HistoryFiles
@@ -134,7 +133,7 @@ class Snapshots:
                 index, ledger = event.snapshot.index, event.ledger
                 self._note_history_files(node, ledger)
                 self._check_committed(node, _index_and_term(event.snapshot))
-                if event.configuration not in self._bank.configurations(index):
+                if event.configuration != self._bank.configuration(index):
                     text = f"takes another configuration from {_name(event.snapshot)} than the log has there"
                     raise node.violation("S3", text)
                 has_advanced = ledger.applied_index > index  # the node uses it, and applied more in the same turn
@@ -165,15 +164,11 @@ class Snapshots:
     def _check_due(self, node: NodeRecord, due: SnapshotDue) -> None:
         index, head = due.index, due.state.head
         self._check_committed(node, (index, due.term))
-        # A release that knows only the first cluster version keeps the configuration as the log has it. Newer releases
-        # add the cluster version if it is missing.
-        as_written, with_version = self._bank.configurations(index)
-        knows_versions = node.version_max > CLUSTER_VERSION_FIRST
-        version = min(node.version_max, self._cluster.committed_log.configuration_at(index).members.version)
+        version = self._cluster.committed_log.configuration_at(index).members.version
         wrong = ""
         if head.applied_index != index or head.digest != self._states.digests[index]:
             wrong = f"of {head.applied_index}, with digest {head.digest.hex()[:8]}"
-        elif due.configuration != (with_version if knows_versions else as_written):
+        elif due.configuration != self._bank.configuration(index):
             wrong = "with another configuration than the log has there"
         elif due.commands_bytes != self._bank.commands_bytes[index]:
             wrong = f"with {due.commands_bytes} bytes of commands before it, where the log has others"

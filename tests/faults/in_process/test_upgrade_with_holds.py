@@ -1,18 +1,16 @@
-"""A cluster of version 6 gets holds and velocity limits with the raise, and not before."""
+"""Holds, velocity limits and history files outlast an upgrade and a restart."""
 
 from datetime import timedelta
 
 import pytest
 
 from bankd.client import Limit, legs
-from bankd.core.versions import CLUSTER_VERSION_NEWEST as NEW
-from bankd.errors import BankError, VelocityExceeded
+from bankd.errors import VelocityExceeded
 from bankd.testing.in_process.world import Settings, address_of
 from bankd.types import HoldState
 from tests.faults.in_process.harness.world import World, run
-from tests.faults.in_process.steps import N1, N2, N3, install
+from tests.faults.in_process.steps import N1, N2, N3, NEW, OLD, install
 
-OLD = 6  # the last released program without holds
 WRITES = {
     "brief": [legs.hold("a", "b", 5, expires_in=timedelta(seconds=5))],
     "stay": [legs.hold("a", "b", 20)],
@@ -20,17 +18,8 @@ WRITES = {
 }
 
 
-async def reasons_of_refusal(bank):
-    reasons = set()
-    for tx_id, steps in WRITES.items():
-        with pytest.raises(BankError) as refused:
-            await bank.submit(steps, tx_id=tx_id)
-        reasons.add(refused.value.reason)
-    return reasons
-
-
 @pytest.mark.faults
-def test_holds_are_refused_until_the_raise_and_then_kept_beside_the_old_history_files():
+def test_holds_are_kept_beside_the_history_files_from_before_an_upgrade():
     async def scenario(world):
         await world.start()
         async with world.client() as client:
@@ -41,9 +30,7 @@ def test_holds_are_refused_until_the_raise_and_then_kept_beside_the_old_history_
                 await bank.transfer("a", "b", 1, tx_id=f"old {number}")
             await bank.cluster.snapshot(endpoint=address_of(N1))
             old_files = world.node(N1).replica.ledger.spilled.files
-            assert await reasons_of_refusal(bank) == {"PROGRAM_TOO_OLD"}
             await install(world, NEW)
-            assert await reasons_of_refusal(bank) == {"CLUSTER_VERSION_TOO_LOW"}
             await install(world, OLD, N1)  # a node can still go back
             await install(world, NEW, N1)
             assert (await bank.cluster.upgrade(timeout_s=10.0)).version == NEW
@@ -67,4 +54,4 @@ def test_holds_are_refused_until_the_raise_and_then_kept_beside_the_old_history_
             reports = [await bank.cluster.digest(index, endpoint=address_of(name)) for name in world.node_ids]
             assert len({report.digest for report in reports}) == 1
 
-    run(World(Settings(reads=OLD, history_file_rows=4)), scenario)
+    run(World(Settings(history_file_rows=4)), scenario)
