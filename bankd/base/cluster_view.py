@@ -12,7 +12,7 @@ from typing import Final
 
 import attrs
 
-from bankd.base.text.units import byte_size, format_money, rough_duration
+from bankd.base.text.units import format_money, rough_duration
 from bankd.errors import BankError, Code, NotAllowed, Refusal, Unavailable
 from bankd.status import ClockStatus, ClockVerdict, HoldsStatus, MemberStatus, NodeStatus
 
@@ -133,9 +133,8 @@ class ClusterView:
         )
 
     @property
-    def cluster_version(self) -> int | None:
-        """The cluster version, or None if all responding nodes run version 0.1, which has none."""
-        return max(status.cluster_version for status in self.reached) or None
+    def cluster_version(self) -> int:
+        return max(status.cluster_version for status in self.reached)
 
     @property
     def shows_bank(self) -> bool:
@@ -207,8 +206,7 @@ def checks_of(view: ClusterView) -> list[Check]:
         checks.append(Check("time", True, ahead, warns=True))
     if view.latest_status.holds is not None:
         checks.append(check_holds(view.latest_status.holds))
-    if view.cluster_version is not None:
-        checks.append(check_version(view, view.cluster_version))
+    checks.append(check_version(view))
     return checks
 
 
@@ -240,10 +238,7 @@ def problem_of(node: NodeView) -> str:
         return f"applies its log, and answers no calls yet (applied {node.status.applied_index})"
     if node.member is not None and node.member.stalled:
         return "does not store what the others commit (check its disk and its network)"
-    if not node.status.disk_nearly_full:  # the only shortage that version 0.1 reports
-        return ""
-    free = byte_size(node.status.disk_free_bytes)
-    return f"has {free} left on its disk, less than storage.min_free: while it leads, writes are refused"
+    return ""
 
 
 def warning_of(node: NodeView) -> str:
@@ -339,7 +334,7 @@ def unfinished_change(latest_status: NodeStatus) -> str:
 def upgrade_advice(view: ClusterView) -> str:
     """Return advice on raising the cluster version, or "" if no node supports a newer one."""
     version, newest = view.cluster_version, max(status.cluster_version_max for status in view.reached)
-    if version is None or newest <= version:
+    if newest <= version:
         return ""
     older = [node.name for node in view.nodes if node.status and node.status.cluster_version_max < newest]
     if older:
@@ -350,9 +345,9 @@ def upgrade_advice(view: ClusterView) -> str:
     )
 
 
-def check_version(view: ClusterView, version: int) -> Check:
+def check_version(view: ClusterView) -> Check:
     advice = upgrade_advice(view)
-    return Check("version", True, f"of the cluster is {version}{'; ' if advice else ''}{advice}")
+    return Check("version", True, f"of the cluster is {view.cluster_version}{'; ' if advice else ''}{advice}")
 
 
 def check_leader(view: ClusterView) -> Check:

@@ -9,8 +9,7 @@ lists the last NONCES_MAX of them. The Hello reveals the rollback in one of two 
 - If the copy was made later, its log ends before the last write that was acknowledged to this process.
 
 Limits: the first check misses a rollback after NONCES_MAX further starts. The second misses it if, before this process
-calls again, other processes extend the log past that write and the bank restarts. A host of version 0.3 supports only
-the first check.
+calls again, other processes extend the log past that write and the bank restarts.
 """
 
 from bankd.embedded import forks
@@ -41,7 +40,7 @@ class Acknowledged:
                 if hello.start.nonce in known.nonces:
                     return
                 has_forgotten_start = not is_later_start(hello, known.start)
-                # `index_at_start` is where the host's log ended when it started, or 0 if the host does not say.
+                # `index_at_start` is where the host's log ended when it started. It is 0 for an empty log.
                 has_forgotten_write = 0 < hello.index_at_start < self._index
                 if has_forgotten_start or has_forgotten_write:
                     self.is_lost = True

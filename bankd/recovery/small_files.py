@@ -101,8 +101,8 @@ def check_copy(data_dir: Path, identity: Identity | None) -> FileCheck[str]:
 def check_state(data_dir: Path, log: LogCheck, owner: Owner | None) -> FileCheck[StateFound]:
     """Compare the term and vote in `wal/STATE` with the log. Raises the same errors as `check_meta`.
 
-    If the log has lost a term or a vote, this also sets `log.is_readable` to False. Directories of old releases lack
-    the file.
+    If the log has lost a term or a vote, this also sets `log.is_readable` to False. An old directory may lack the
+    file.
     """
 
     def problems_of(state: StateFound) -> Iterator[str]:

@@ -158,7 +158,7 @@ def difference(snapshot: SnapshotCheck, ledger: Ledger, configuration: bytes | N
     Return None if they agree, and otherwise a description of what was expected.
 
     `configuration` is the body of the CONFIG entry. The members' addresses are not compared, because a node may have
-    learned newer ones. Nor is the cluster version, because a release that reads only version 1 leaves it out.
+    learned newer ones. Nor is the cluster version, because a snapshot of version 1 leaves it out.
 
     Raises SnapshotDamaged: the file has changed since it was checked.
     """

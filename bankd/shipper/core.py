@@ -356,7 +356,7 @@ class Shipper:
         began_s = self._clocks.monotonic_s()
         first = before.index + 1
         # Log objects have consecutive serial numbers, by which completeness.py finds missing ones. If the previous
-        # serial is unknown (version 0.4 wrote none), start at `first`. That is larger than any earlier serial, so no
+        # serial is unknown (an old object has none), start at `first`. That is larger than any earlier serial, so no
         # number is used twice, which could hide a missing object.
         serial = shipment.serial + 1 if shipment.serial else first
         summary = LogSummary(before, entries.end, shipment.base, serial=serial)

@@ -87,7 +87,7 @@ class FolderNotes(ProcessNotes):
         if os.path.lexists(folder / RESTORE_TIME):
             self.restored_point = _read_note(Point, folder / RESTORE_TIME) or Point(0, EMPTY_DIGEST)
         self._note = self._read(ArchiveNote, ".archive")
-        if self._note is None:  # Old versions wrote no note, and left only the lock file.
+        if self._note is None:  # An old folder has no note, but only the lock file.
             self.has_shipped = os.path.exists(self.lock_path)
         else:
             self.has_shipped = self._note.has_shipped
@@ -97,7 +97,7 @@ class FolderNotes(ProcessNotes):
     def _find_stem(self) -> Path:
         """Return the path of the note files without their suffix.
 
-        That is normally `lock_path`. But version 0.5 named the files after the archive's path with its symbolic links
+        That is normally `lock_path`. But an old folder names the files after the archive's path with its symbolic links
         resolved. Resolving them could hang on the archive's disk, so this finds such files by the location in them.
         """
         stems = [stem for stem, note in self._archive_notes().items() if note.location == _printable(self._location)]
@@ -115,8 +115,8 @@ class FolderNotes(ProcessNotes):
     def has_certainly_shipped(self) -> bool:
         """Whether a note confirms that the bank has shipped to this archive.
 
-        `has_shipped` is less certain, because it also trusts a lock file without a note. Version 0.4 left that lock
-        file even if the archive had refused the bank.
+        `has_shipped` is less certain, because it also trusts a lock file without a note. A folder without notes has
+        that lock file even if the archive has refused the bank.
         """
         return self._note is not None and self._note.has_shipped
 
@@ -174,7 +174,7 @@ class FolderNotes(ProcessNotes):
         return wait_note.awaited_archive(self._folder) == self.lock_path.name
 
     def has_no_early_answer(self) -> bool:
-        # A node of an older release answers early, and leaves the note as it was.
+        # The note alone proves nothing: a start that ignored it has left it as it was (see `wait_note`).
         return self._is_awaited_archive() and self._has_host_waited() and bool(wait_note.read_clean_start(self._folder))
 
     def is_running(self) -> bool:

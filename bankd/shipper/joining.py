@@ -441,7 +441,7 @@ def _earlier_ends(comparison: ArchiveComparison) -> tuple[Earlier, ...]:
         ends[number] = Earlier(
             number,
             # The index of a seal counts. Otherwise a damaged or pruned seal would look like a later write, and so like
-            # a fork. So would every seal to release 0.5.
+            # a fork.
             timeline.next_object - 1,
             end.digest,
             differs,

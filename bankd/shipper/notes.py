@@ -18,9 +18,9 @@ class RestoreNote:
     ends: tuple[Earlier, ...]
     origins: tuple[int, ...] = ()  # when the timelines began; this identifies the archive even under another path
     is_of_last_moment: bool = False  # The restore asked for the latest state, and not for a point in time.
-    start: Point | None = None  # the restored state, at `index`; None: version 0.6 or an earlier one wrote the note
+    start: Point | None = None  # the restored state, at `index`; None in an old note
     given_up: tuple[bytes, ...] = ()  # the last write of each head that the restore has discarded on purpose
-    as_of_ns: int = 0  # the archive's newest time at the restore; 0: version 0.6 or an earlier one wrote the note
+    as_of_ns: int = 0  # the archive's newest time at the restore; 0 in an old note
 
     @property
     def last_write(self) -> bytes | None:
@@ -59,7 +59,7 @@ class RestoreNote:
             end.timeline >= next_number or (end.timeline == head.number and head.end.index < end.index)
             for end in self.ends
         )
-        # A note of version 0.6 or earlier lacks `given_up`, so the ends of all timelines count as discarded.
+        # An old note lacks `start` and `given_up`, so the ends of all timelines count as discarded.
         discarded = self.given_up if self.start is not None else [end.last_write for end in self.ends]
         is_given_up = head.end.last_write in discarded or (self.start is None and head.end.digest in discarded)
         return is_given_up or (has_nothing_new and not (lacks_write and self.is_of_last_moment))

@@ -37,7 +37,7 @@ class Waiters:
     """The two jobs. They raise as the `LogSource` does.
 
     `is_active` returns whether this is the folder's active shipper. Any other one gets tickets only if the active one
-    does not poll, because it is frozen or runs an older release. `problem` is `Health.problem`.
+    does not poll, because it is frozen. `problem` is `Health.problem`.
     """
 
     _core: Shipper

@@ -74,7 +74,6 @@ groups:
           runbook: docs/operate/troubleshooting.md#a-stalled-node
           summary: "{{ $labels.member }} responds but does not store the log, so restart no other node"
       - alert: BankNodeRunsTwice
-        # Nodes of 0.7.0 give no address.
         expr: max by (job, member, address, other) (bank_member_copy_refused) == 1
         for: 15s
         labels: {severity: critical}

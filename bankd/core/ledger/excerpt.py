@@ -41,7 +41,7 @@ LEG_WEIGHT: Final = BATCH_TRANSFERS_MAX // BATCH_LEGS_MAX  # a leg counts as thi
 FIRST_DRY_HOLD: Final = 2**62
 
 # Clients name the parts of an excerpt by keys. A key is a prefix and an id, such as "account alice". The exception is
-# CURRENCIES_KEY, which has no id. Its value also includes the `Totals`, because clients of every version carry it.
+# CURRENCIES_KEY, which has no id. Its value also includes the `Totals`, because every client carries it.
 CURRENCIES_KEY: Final = "currencies"
 ACCOUNT_KEY: Final = "account "
 ROW_KEY: Final = "row "
@@ -151,7 +151,7 @@ class Excerpt:
         self.rows |= {id_: row for id_, row in newer.rows.items() if id_ in names.rows}
         self.requests |= {id_: request for id_, request in newer.requests.items() if id_ in names.requests}
         self.holds |= {id_: hold for id_, hold in newer.holds.items() if id_ in names.holds}
-        if newer.totals.time_ns:  # excerpts from older releases have no totals
+        if newer.totals.time_ns:  # An empty excerpt has no totals.
             of_callers = {**self.totals.of_callers, **newer.totals.of_callers}
             time_ns = max(self.totals.time_ns, newer.totals.time_ns)
             day = max(self.totals.last_closed_day, newer.totals.last_closed_day)

@@ -4,8 +4,8 @@ A node uses the newest configuration in its log, committed or not (paper section
 node goes back to the configuration before it. So different nodes can use different configurations at the same time: the
 newest committed one, or any later one. Each voter of these may need a vote, or may have to lead (`possible`).
 
-The cluster version never decreases along the log (see `core.versions`). A leader that runs an old release writes
-configurations without a version. Such a configuration inherits the previous version.
+The cluster version never decreases along the log (see `core.versions`). A stored log may have a configuration without a
+version after one with a version. Such a configuration inherits the previous version.
 
 Configurations older than the newest committed one are dropped. An entry that cannot be decoded is skipped, on every
 node alike; no correct leader writes one.

@@ -12,7 +12,7 @@ Invariant: `applied_term`, `configuration`, `version` and `commands_bytes` are t
 stores them with the ledger.
 
 The cluster version never decreases (see `core.versions`). An entry of a higher version raises it as well: this node may
-have started from a snapshot that an old release took, and whose configuration lacks the version.
+have started from a stored snapshot whose configuration lacks the version.
 
 When a snapshot is due (`snapshot_policy`), nothing more is applied until `schedule_next_snapshot`, because the
 snapshot must have the state at exactly this index.

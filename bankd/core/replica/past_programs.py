@@ -7,7 +7,7 @@ puts a signature into its nonces:
 
     nonce   40 random bits · 16 bits SIGNATURE · 8 bits: the newest cluster version that the release supports
 
-A start without the signature was made by an older release.
+A stored nonce without the signature is from another release.
 
 Limits: one in 2**24 nonces of an older release has the signature and version of this release by chance.
 """

@@ -1,8 +1,7 @@
 """A single-threaded gRPC server for trio. It implements HTTP/2 and gRPC, and knows nothing about the bank.
 
 It exists because of latency. grpcio passes each call between several threads. Under the GIL, that costs 0.5 to 0.9 ms
-of CPU time for an empty call, against 0.1 ms here (measured for release 0.2.0). The ledger responds in 2 ms, so callers
-notice the difference.
+of CPU time for an empty call, against 0.1 ms here. The ledger responds in 2 ms, so callers notice the difference.
 
     server.py         listens, waits for all connections in one task, and ends them gracefully
     holdings.py       counts the memory of connections, by host

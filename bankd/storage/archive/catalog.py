@@ -204,7 +204,7 @@ class Catalog:
         if marks.damages or marks != (yield from self.marks()):
             return None
         timelines = [attrs.evolve(timeline, marks=marks) for timeline in found]
-        # `site` says where a timeline's shipper ran. Version 0.4 records none, and does not maintain FORKS either.
+        # `site` says where a timeline's shipper ran. An old timeline has none, and is not covered by FORKS either.
         if any(timeline.damages or timeline.site is None for timeline in timelines):
             return None
         head = newest_of(timelines)
@@ -296,7 +296,7 @@ class Catalog:
         stored = [Point(last_object, UNKNOWN_DIGEST) if summary is None else summary.end_of_bank]
         stored += [] if origin is None else [origin.start]
         claimed = [Point(index, UNKNOWN_DIGEST) for index in bases[-1:]] + ([] if current is None else [current.end])
-        if is_sealed:  # An older release takes the seal for a no-op of its own bank, and may claim the state after it.
+        if is_sealed:  # An old base or CURRENT may claim the state after the seal, which is no state of the bank.
             claimed = [point for point in claimed if point.index != last_object]
         stored_end = max(stored, key=_point_order)
         end = max(stored + claimed, key=_point_order)

@@ -8,7 +8,7 @@ A name says only where a log object begins, so names cannot show a hole. But eac
 If the serials of two objects are as far apart as their positions in the listing, no object between them is missing.
 Otherwise a bisection finds the hole.
 
-Version 0.4 wrote no serials, so the bisection reads the summary of every object from that version.
+Old log objects have no serials, so the bisection reads the summary of each of them.
 """
 
 from collections.abc import Sequence
@@ -29,7 +29,7 @@ def require_complete(
     """Raise ArchiveDamaged if the newest base, a history file of it, or a log object after it is missing or cold.
 
     `bases` has the log indexes of the timeline's bases, the oldest first. With `trusts_old_log`, holes between the
-    objects of version 0.4 are not searched for.
+    objects without a serial are not searched for.
 
     Return the first indexes of the log objects that begin after the newest base.
     """
@@ -84,7 +84,7 @@ def _require_no_hole(
         while older.end.index < newer.before.index:
             older = yield from catalog.summary(timeline, older.end.index + 1)
         return
-    # For example, the serials 7 and 10 need exactly two objects between them. The serial 0 means version 0.4.
+    # For example, the serials 7 and 10 need exactly two objects between them. An old object has the serial 0.
     if older.serial and newer.serial == older.serial + len(between) + 1:
         return
     if trusts_old_log and not newer.serial:

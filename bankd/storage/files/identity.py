@@ -3,8 +3,8 @@
 META is a framed protobuf `Meta` (framed_file.py, proto/entry.proto). This module only encodes and decodes;
 it does no I/O.
 
-The format version is 1, and becomes 2 before the first snapshot that may list history files, so that older programs do
-not start here. The field `incarnation` is the directory id.
+The format version is 1, and becomes 2 before the first snapshot that may list history files. The field
+`incarnation` is the directory id.
 """
 
 import hashlib
@@ -18,7 +18,7 @@ from bankd.storage.files.framed_file import framed, read_framed, require_format
 from bankd.types import ClusterId, DirectoryId, NodeId
 
 FORMAT_VERSION: Final = 1  # the format of the whole directory; unknown versions are refused
-FORMAT_WITH_HISTORY: Final = 2  # set once snapshots may list history files, which older programs do not know
+FORMAT_WITH_HISTORY: Final = 2  # set once snapshots may list history files
 META_BYTES_MAX: Final = 4096  # names are short, so a real META is never longer
 
 

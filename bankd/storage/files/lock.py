@@ -2,14 +2,13 @@
 
 There are two locks, both with flock, so the kernel releases them when the process ends:
 
-- The file LOCK, which is the only lock that programs up to 0.2.0 know. It contains the pid of the holder, which a
-  second process shows in its error message.
+- The file LOCK. It contains the pid of the holder, which a second process shows in its error message.
 - The directory itself, whose lock still holds after someone has deleted LOCK. NFS has no such lock. Neither has
   Windows, which refuses to delete LOCK while it is open.
 
 Neither helps if the directory is moved away and another one takes its path. So the holder checks before each write that
-the path still leads to its own LOCK (disk.py). This check also stops the holder if LOCK was deleted and an older
-program locks a new one.
+the path still leads to its own LOCK (disk.py). This check also stops the holder if LOCK was deleted and another
+process locks a new one, as it can on NFS.
 
 Commands that only read a directory take shared locks, and do not change the file. A node that starts meanwhile is
 refused, and its message names the last process that held the exclusive lock.

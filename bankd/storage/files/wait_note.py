@@ -5,9 +5,9 @@ does. The file's presence turns the mode on.
 
 Its content says whether the folder may be thrown away with its unshipped writes. A start of the node is *clean* if no
 client has been told of a write that the archive lacks. The node writes the number of its start into the file once that
-is so, and otherwise 0 or nothing. An older release ignores the file, and answers early. But it counts its starts,
-so the next start finds a number that is too old. The content is never synced, because an old number errs on the safe
-side, too.
+is so, and otherwise 0 or nothing. An old folder may have had starts that ignored the file, and answered early. But
+they were counted, so the next start finds a number that is too old. The content is never synced, because an
+old number errs on the safe side, too.
 
 A second file beside an archive's notes says that the mode waits for that archive. A folder can ship to several, and
 only the shippers of this one may confirm writes. Ending the mode leaves that file, because the mode can stay on for a

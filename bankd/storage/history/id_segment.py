@@ -49,8 +49,7 @@ from bankd.storage.history.id_table import ID, ID_BYTES, LINK, LINK_BYTES, UUID_
 from bankd.values import late_numpy as np
 
 FORMAT: Final = 8  # a segment with another number is from another build, and is rebuilt
-# A segment of references has this format if it also indexes labels. Programs up to 0.4.0 index no labels, and write
-# their segments of references with FORMAT. They do not know this number, and so rebuild a segment that has it.
+# A segment of references has this format if it also indexes labels. A stored one with FORMAT has no labels.
 FORMAT_WITH_LABELS: Final = 9
 BUCKET_RECORDS_MIN: Final = 256
 # With larger shards the allocator would unmap each array after use, and a merge would spend its time on page faults.

@@ -50,7 +50,7 @@ def blocks_with(segment: Segment, keys: Sequence[tuple[str, str]]) -> Sequence[i
 
     Return None if the segment covers none of these columns. This blocks, and may raise SegmentUnusable.
     """
-    # A segment that an older release wrote has references, but no labels.
+    # An old segment has references, but no labels.
     known = [key for name, key in keys if name == "reference" or not segment.lacks_labels]
     if not known:
         return None

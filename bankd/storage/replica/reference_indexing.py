@@ -5,7 +5,7 @@ their blocking steps (jobs.py).
 
 No start, snapshot or log entry waits for this work. `update` compares the index with the history files, and builds what
 is missing. This covers new files, data from a version that had no such index, and segments that were deleted or
-damaged. A segment that an older program wrote without labels serves searches by reference until it is replaced.
+damaged. An old segment without labels serves searches by reference until it is replaced.
 
 Each file gets a segment, even if it has no reference: otherwise every start would have to read the file again. The
 segments of MERGED_FILES files are merged into one, which is never merged again. Larger segments would save a search a

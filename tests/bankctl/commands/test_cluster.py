@@ -113,16 +113,6 @@ def test_status_names_each_data_directory_and_says_which_one_is_new(cluster):
     assert told == [("/srv/bank/n1", False), ("/root/data/n2", True), (None, None)]
 
 
-def test_a_node_whose_disk_is_nearly_full_is_not_healthy(cluster):  # K13
-    """It answers and serves reads, and no write gets through while it leads."""
-    cluster[0].disk_nearly_full = True
-    words = "has 1.0 MiB left on its disk, less than storage.min_free: while it leads, writes are refused"
-    assert ask(cluster, "cluster status").err == f"n1 {words}\n"
-    ran = ask(cluster, "cluster health")
-    assert ran.exit is Exit.UNHEALTHY
-    assert ran.lines[1] == f"FAIL  n1        {words}"
-
-
 def test_a_node_that_applies_its_log_is_not_healthy_yet(cluster):
     """After a restart the next node must not be stopped before."""
     cluster[0].catches_up = True

@@ -63,7 +63,7 @@ def test_tenant_is_added_and_listed_with_its_prefixes(capsys):
     )
     rights = parse_callers(FILE.read_text(), "").by_name["a"].rights
     assert rights == Rights(Role.TELLER, prefixes=("a:",), read_prefixes=("a:", "b:"), id_prefixes=("a-",))
-    assert capsys.readouterr().err.count("note:") == 1  # about older nodes
+    assert "note:" not in capsys.readouterr().err
     assert main(["token", "list"]) == 0
     assert capsys.readouterr().out == "a  teller    token        a:...; sees only a:..., b:...; ids a-...\n"
     assert main(["token", "list", "-o", "json"]) == 0
@@ -183,7 +183,6 @@ def test_target_prefixes_are_written_and_listed(capsys):
     assert parse_callers(FILE.read_text(), "").by_name["a"].rights.target_prefixes == ("bank:", "fees")
     notes = capsys.readouterr().err
     assert "its own accounts a: are outside its target prefixes" in notes
-    assert "an older bankd refuses the whole file" in notes
     assert main(["token", "list"]) == 0
     assert capsys.readouterr().out == "a  teller    token        a:...; pays only bank:..., fees...\n"
 

@@ -4,8 +4,8 @@ Such a member looks alive, because heartbeats need no disk. But it does not help
 may stop all writes. The lag in entries is no reliable sign: a busy follower is thousands behind for a moment, and a
 hung one on a quiet day only three. So a member *stalls* if it lacks an entry that was committed STALL_S ago.
 
-Each node checks itself, and learns the leader's progress by gossip. The leader also checks its followers, because they
-may run an older release, or their acknowledgements may be lost.
+Each node checks itself, and learns the leader's progress by gossip. The leader also checks its followers, because their
+acknowledgements may be lost.
 
 A node also stands still if it stores the log, but an entry waits for a read of a history file that fails, or that
 makes no progress.
@@ -26,7 +26,7 @@ log = logging.getLogger("bankd.node.stalls")
 STALL_S: Final = 5  # A follower that works is milliseconds behind, or about a second during an election.
 SAMPLE_INTERVAL_S: Final = 1
 
-# A stall is reported as a `Shortage`, like a full disk, so that `cluster health` of older releases fails for it, too.
+# A stall is reported as a `Shortage`, like a full disk, so that `cluster health` fails for it, too.
 DISK_HANGS: Final = Shortage(
     "log", f"has stopped storing: its disk has not finished a write for {STALL_S} s", refuses_writes=True
 )
