@@ -21,7 +21,7 @@ from bankd.client.core.transactions import transaction_row
 from bankd.client.hold_results import Hold
 from bankd.client.legs import AtMost
 from bankd.client.operations import Client, countdown, id_or_new
-from bankd.client.rules.excess import Charge, needs_plain_legs
+from bankd.client.rules.excess import Charge, has_transfer_as_link
 from bankd.client.rules.repair_ids import lost_end_id
 from bankd.client.rules.rows import has_expired
 from bankd.client.rules.settlements import placed_holds, recorded_legs
@@ -44,12 +44,21 @@ from bankd.client.transaction_operations import TransactionOperations
 from bankd.client.transaction_results import Transaction
 from bankd.core.ledger.commands import AccountRecord, Leg
 from bankd.core.ledger.validation import refuse
-from bankd.errors import BankError, Code, HoldNotFound, IdConflict, InvalidArgument, Refusal, TransferNotFound
+from bankd.errors import (
+    BankError,
+    Code,
+    HoldNotFound,
+    IdConflict,
+    InvalidArgument,
+    NotAllowed,
+    Refusal,
+    TransferNotFound,
+)
 from bankd.types import HoldState, TransferStatus
 
 
 class SpendingOperations(Client, Protocol):
-    """The methods that pay from or to several accounts. More than one source needs cluster version 10."""
+    """The methods that pay from or to several accounts."""
 
     async def spend(
         self: Client,
@@ -278,10 +287,8 @@ class SpendingOperations(Client, Protocol):
         if beyond_hold:
             steps = await charging_legs(lookups, charge)
             done = await send(steps)
-            # If the cluster is too old for these legs, or the caller lacks a permission for them, nothing was recorded.
-            # Try again, and pay the excess with plain transfers.
-            if needs_plain_legs(done.error, steps):
-                done = await send(await charging_legs(lookups, attrs.evolve(charge, must_transfer=True)))
+            if isinstance(done.error, NotAllowed) and has_transfer_as_link(steps):
+                done = await send(await charging_legs(lookups, attrs.evolve(charge, links_by_check=True)))
         else:
             done = await send(await settling_legs(lookups, placed, amount, force))
         if isinstance(done.error, IdConflict):

@@ -123,7 +123,7 @@ class Caller(Transcript):
         self.monkeypatch.setattr(ClientLookups, "transaction", transaction)
 
     def reject_next(self, reason):
-        """Reject the next settlement without recording it, as an older cluster does, or one that checks rights."""
+        """Reject the next settlement without recording it, as a node does that checks rights."""
 
         async def send_row(*_):
             self.monkeypatch.setattr(operations, "send_row", SEND_ROW)

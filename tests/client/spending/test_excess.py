@@ -256,3 +256,28 @@ def test_a_partial_refund_goes_by_the_sources_last_first(force, has_expired):
         assert balances(bank) == [5, 0, 1000]
         bank.reverse_transaction("done", amount=95, pro_rata=True)
         assert balances(bank) == [100, 0, 1000]
+
+
+ORDER = {"reference": "order-1"}
+
+
+@pytest.mark.parametrize(
+    ("force", "expired", "recorded"),
+    [
+        (True, False, [legs.transfer("paid", "shop", 20, force=True, **ORDER)]),
+        (True, True, [legs.check("plan", available_min=100), legs.transfer("plan", "shop", 100, force=True, **ORDER)]),
+        (False, True, legs.spend(SOURCES, "shop", 100, **ORDER)),
+    ],
+)
+def test_retry_of_a_recorded_charge_in_a_form_that_settle_does_not_build_gets_the_first_response(
+    force, expired, recorded
+):
+    with reserved() as bank:
+        hold = bank.get_transaction("job").legs[0]
+        if expired:
+            bank.clock.advance(2 * HOUR)
+        else:
+            recorded = [legs.capture(hold.tx_id, 80, source="plan", target="shop", force=force), *recorded]
+        first = bank.submit(recorded, tx_id="done")
+        again = bank.settle("job", 100, beyond_hold=True, force=force, tx_id="done")
+        assert (again.repeated, again.index, bank.get_balance("shop").balance) == (True, first.index, 100)
