@@ -43,12 +43,12 @@ def test_watch_outlasts_an_outage_during_the_lookup_of_the_currency(ask, bank, m
     assert "all are down (trying again)" in ran.err
 
 
-@pytest.mark.parametrize("written", [",5000,", ",50.00,"], ids=["now", "by 0.10.0"])
-def test_export_that_ends_with_such_a_row_is_continued(ask, tmp_path, written):
+@pytest.mark.parametrize(("written", "expected"), [(",5000,", Exit.OK), (",50.00,", Exit.USAGE)])
+def test_export_that_ends_with_such_a_row_is_continued_if_its_decimals_are_right(ask, tmp_path, written, expected):
     file = tmp_path / "kai.csv"
     ask(f"export {file} --account kai")
     *lines, last = file.read_text().splitlines(keepends=True)
     assert ",5000," in last
     file.write_text("".join([*lines, last.replace(",5000,", written)]))
     ran = ask(f"export {file} --account kai")
-    assert (ran.exit, ran.err) == (Exit.OK, "")
+    assert (ran.exit, bool(ran.err)) == (expected, expected is not Exit.OK)

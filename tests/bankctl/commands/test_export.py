@@ -2,6 +2,7 @@
 
 import csv
 import json
+import re
 from datetime import UTC, datetime
 from io import StringIO
 
@@ -77,6 +78,34 @@ def test_a_later_run_adds_what_is_new(ask, file):
     assert ask(f"export {file}").lines == [f"{file}  1 changes added   position {rows_of(file)[-1]['position']}"]
     assert rows_of(file)[-1]["tx_id"] == "new"
     assert ask(f"export {file} -o json").json["added"] == "0"
+
+
+@pytest.mark.parametrize("name", ["history.csv", "history.jsonl"])
+def test_a_file_whose_positions_have_no_suffix_is_continued(ask, tmp_path, name):
+    file = tmp_path / name
+    ask(f"export {file}")
+    before = re.sub(rb"-[a-z]{15}", b"", file.read_bytes())
+    file.write_bytes(before)
+    ask("transfer acct1 acct2 0.01 --tx-id new")
+    assert "1 changes added" in ask(f"export {file}").out
+    assert file.read_bytes().startswith(before)
+
+
+@pytest.mark.parametrize(
+    ("name", "written", "stored"),
+    [("history.jsonl", rb',"spend_until[^,}]*', b""), ("history.csv", rb"'007", b"007")],
+    ids=["without a column", "without an apostrophe"],
+)
+def test_a_file_whose_last_line_has_another_form_is_refused_and_left_as_it_is(ask, tmp_path, name, written, stored):
+    file = tmp_path / name
+    ask("account create 007 --spend-until 2040-01-01")
+    ask(f"export {file}")
+    content, count = re.subn(written, stored, file.read_bytes())
+    file.write_bytes(content)
+    ask("transfer acct1 acct2 0.01")
+    ran = ask(f"export {file}")
+    assert (count > 0, ran.exit, file.read_bytes()) == (True, Exit.USAGE, content)
+    assert "by an older bankctl (name another file, or replace it with --force)" in ran.err
 
 
 def test_a_stale_export_needs_no_quorum(ask, server, file):

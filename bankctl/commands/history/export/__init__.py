@@ -1,8 +1,8 @@
 """`export`: write the history to a CSV or JSON lines file (lines.py), or to a folder of Parquet files (parquet.py).
 
-A CSV or JSON lines file has one of two forms. A *narrow* file has the columns of earlier releases, and only account
-openings and transfers in the default currency. It shows a capture as a transfer, as those releases do. A *wide* file
-has the rare columns, too, and all changes.
+A CSV or JSON lines file has one of two forms. A *narrow* file lacks the rare columns, and has only account openings
+and transfers in the default currency. It shows a capture as a transfer. A *wide* file has the rare columns, too, and
+all changes.
 """
 
 import os

@@ -1,7 +1,7 @@
 """An append-only export file: CSV or JSON lines, with one change per line.
 
 A position is written as INDEX_NUMBER, such as 4182_1: the log index, and the number of the change within that entry,
-from 1 on. Newer releases add a suffix after a hyphen.
+from 1 on. A suffix may follow after a hyphen.
 
 Each line has the position of its change. So an incomplete file shows where it ends, and the next run continues after
 its last complete line. Ids, memos and references have no control characters, so no line breaks.
@@ -59,7 +59,7 @@ class Lines:
 
     @property
     def narrow(self) -> "Lines":
-        """Return this format without the rare columns, as earlier releases wrote it."""
+        """Return this format without the rare columns."""
         return attrs.evolve(self, columns=[column for column in self.columns if not column.rare])
 
     def detect_in(self, stream: BinaryIO) -> "Lines | None":
@@ -74,7 +74,7 @@ class Lines:
         if not self.is_csv:
             return self if b'"exponent":' in first_line else self.narrow
         has_mark = first_line.startswith(BOM_UTF8)
-        # Releases only append columns, so an older header is a prefix of the current columns.
+        # A file keeps the columns that it began with. New columns go at the end, so its header is a prefix of ours.
         counts = range(len(self.narrow.columns), len(self.columns) + 1)
         known = [Lines(self.columns[:count], is_csv=True, has_mark=has_mark) for count in counts]
         return next((lines for lines in known if lines.header == first_line), self)

@@ -1,7 +1,7 @@
 """`export`: the changes of the bank, or of an account, in a file that a later run continues.
 
 An existing file keeps its form, narrow or wide. A new file starts narrow, and is rewritten as wide if a change does not
-fit. So the export does not change for a bank that uses no newer feature.
+fit. So a bank with only plain transfers gets few columns.
 
 feed.py reads the changes from the bank, and `Appender` appends them to the file.
 """
@@ -138,8 +138,8 @@ class Appender:
     def write_wide(self, lacking: Sequence[Column] = (), name: str = "") -> None:
         """Append the changes to a wide file.
 
-        A file that an earlier release began lacks the columns that were added since, which are given in `lacking`. Warn
-        once for each such column in which a row has a value. `name` is the file's name for that warning.
+        A file keeps the columns that it began with. `lacking` has the columns that its header lacks. Warn once for each
+        such column in which a row has a value. `name` is the file's name for that warning.
         """
         with closing(self._source.pages(self.position, self._until_ns)) as pages:
             for page in pages:
