@@ -1,8 +1,8 @@
 """Look up the details that explain why the ledger refused a transfer or a leg, for the error messages of commands.
 
-A refused row of the history records its reason, but not every detail: for example the settings of its accounts, how its
-hold ended, or, on older nodes, which account was missing. The lookups here are best effort. If one fails, the message
-just has less detail. The texts themselves come from bankd/client/toolkit/causes.py.
+A refused row of the history records its reason, but not every detail: for example the settings of its accounts, or how
+its hold ended. The lookups here are best effort. If one fails, the message just has less detail. The texts themselves
+come from bankd/client/toolkit/causes.py.
 """
 
 from collections.abc import Iterable, Mapping
@@ -33,42 +33,9 @@ hold_fate: Final = _WORDING.hold_fate  # says whether a hold is still open, or h
 overdraft: Final = _WORDING.overdraft
 
 
-def find_missing(context: CommandContext, answers: Iterable[Transfer]) -> Mapping[str, tuple[str, ...]]:
-    """Map the id of each transfer that was refused for a missing account to the accounts that were missing.
-
-    If the node does not name them, they are looked up. Accounts are never deleted, so a missing account either still
-    does not exist, or was opened after the transfer.
-    """
-    refused = [transfer for transfer in answers if transfer.reason is Reason.INVALID_ACCOUNT]
-    known: dict[str, tuple[str, ...]] = {transfer.tx_id: transfer.missing for transfer in refused if transfer.missing}
-    unnamed = [transfer for transfer in refused if not transfer.missing]  # nodes of 0.2.0 and earlier do not name them
-    if not unnamed:
-        return known
-    names = {name for transfer in unnamed for name in (transfer.source, transfer.target)}
-    last_index = max(transfer.index for transfer in unnamed)
-    try:
-        opened_at = Lookups(context, limit_s=LOOK_S).accounts(names, at_least=last_index)
-    except (BankError, CommandFailed):
-        return known
-    return known | {
-        transfer.tx_id: missing_at(
-            transfer.index, {name: opened_at.get(name) for name in (transfer.source, transfer.target)}
-        )
-        for transfer in unnamed
-    }
-
-
-def missing_at(index: int, opened: Mapping[str, int | None]) -> tuple[str, ...]:
-    """Return which of its two accounts did not exist for a transfer that was refused at log index `index`.
-
-    `opened` maps each account to the log index at which it was opened, or to None if it does not exist.
-
-    Commands of one log entry share its index, so an account of the same entry may have been opened before or after the
-    transfer. It was missing if the other account certainly existed.
-    """
-    missing = [account for account, at in opened.items() if at is None or at > index]
-    same_entry = [account for account, at in opened.items() if at == index]
-    return tuple(missing or (same_entry if len(same_entry) == 1 else ()))
+def find_missing(_context: CommandContext, answers: Iterable[Transfer]) -> Mapping[str, tuple[str, ...]]:
+    """Map the id of each transfer that was refused for a missing account to the accounts that were missing."""
+    return {transfer.tx_id: transfer.missing for transfer in answers if transfer.missing}
 
 
 def expired_source_notes(context: CommandContext, transaction: Transaction) -> list[str]:

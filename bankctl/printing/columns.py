@@ -125,8 +125,8 @@ def unchanged(value: Any) -> Any:
 
 # A user's text. In CSV it gets a leading apostrophe if a spreadsheet would run it as a formula.
 TEXT: Final = Kind(json=str, cell=str, csv=for_spreadsheet)
-# Like TEXT, but CSV also protects texts that a spreadsheet would convert, such as the id 007. Commands that existed in
-# release 0.1.0 must not use this kind, because scripts that read their CSV would see a changed id.
+# Like TEXT, but CSV also protects texts that a spreadsheet would convert, such as the id 007. Do not change an existing
+# column from TEXT to this kind, because scripts that read its CSV would see a changed id.
 EXACT_TEXT: Final = Kind(json=str, cell=str, csv=exactly_for_spreadsheet)
 WORD: Final = Kind(json=str, cell=str)  # a fixed word of ours, which no spreadsheet changes
 INT: Final = Kind(json=str, cell=str, right=True)  # a string in JSON, because many parsers round 64-bit numbers

@@ -1,7 +1,7 @@
 """Ask the user before a command does something that cannot be undone.
 
 A command that removes a node always asks. Other commands ask only if --confirm, BANKCTL_CONFIRM or the saved context
-says so, because scripts that were written for earlier versions must keep running. --yes skips every question.
+says so, because a question would stop a script. --yes skips every question.
 
 A command with optional confirmation has the `CONFIRMING` flags in `command_table`, and does this before it writes:
 

@@ -188,8 +188,3 @@ def to_columns(rows: Sequence[Values]) -> ValueColumns:
 def by_row(columns: ValueColumns) -> dict[str, dict[int, Any]]:
     """Return the values of each column by row, as they are recorded: without the empty ones."""
     return {name: dict(compress(enumerate(column), column)) for name, column in columns.items() if any(column)}
-
-
-def needed_version(optional: Values | ValueColumns) -> int:
-    """Return the first cluster version that has all these columns."""
-    return max([BY_NAME[name].since for name in optional]) if optional else REQUIRED[0].since

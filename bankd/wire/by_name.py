@@ -16,7 +16,7 @@ conversion is about as fast as one that is written by hand.
 """
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from functools import cache, partial
 from operator import attrgetter
 from types import MappingProxyType, NoneType
@@ -48,7 +48,8 @@ class Converter(Generic[V, M]):
     """Converts between one class of values and one class of messages.
 
     `renamed` maps attribute names to field names where they differ. `by_hand` maps the classes of nested messages to
-    custom conversions, for messages that do not follow the rules above.
+    custom conversions, for messages that do not follow the rules above. The fields in `skipped` are not converted,
+    and `to_message` does not require them.
     """
 
     def __init__(
@@ -57,6 +58,7 @@ class Converter(Generic[V, M]):
         message_class: type[M],
         renamed: Mapping[str, str] = NOTHING,
         by_hand: Mapping[type, Conversion] = NOTHING,
+        skipped: Collection[str] = (),
     ) -> None:
         self._value_class = value_class
         self.message_class = message_class
@@ -68,7 +70,7 @@ class Converter(Generic[V, M]):
             if (field := fields.get(field_name)) is not None:
                 self._writers[field.name], self._readers[attribute.name] = _field_converters(attribute, field, by_hand)
         self._with_presence = {name for name, field in fields.items() if field.has_presence}
-        self.other_fields = fields.keys() - self._writers.keys()  # the fields of the message that have no attribute
+        self.other_fields = set(fields) - {*self._writers, *skipped}  # the fields that have no attribute
 
     def to_message(self, value: V, **given: Any) -> M:
         """Make the message. `given` has the fields that no attribute has, and any that the caller converts itself."""

@@ -159,7 +159,7 @@ def _command(command: pb.Command, version: int) -> Command:
 def encode_configuration(configuration: Configuration, addresses: Mapping[NodeId, str]) -> bytes:
     """The body of a CONFIG entry: who votes, and where each member listens ("" where not known).
 
-    Cluster version 1 is omitted, because the releases of that version did not write the field.
+    A configuration of cluster version 1 has no field for its version.
     """
     directory_ids = dict(configuration.directory_ids)
     # Removed members keep their entry, so that they cannot return with the same data directory. The protobuf field for

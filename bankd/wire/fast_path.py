@@ -290,7 +290,7 @@ def decode_latest_balance(body: bytes) -> tuple[int, int] | None:
         return None
     all_available = _AVAILABLE + body[1:end]  # the field `available`, with the same varint as the balance
     index, end = _read_varint(body, end + 1)
-    return (balance, index) if end and body[end:] in (all_available, b"") else None  # old nodes omit `available`
+    return (balance, index) if end and body[end:] == all_available else None
 
 
 def _read_varint(body: bytes, start: int) -> tuple[int, int]:

@@ -68,8 +68,7 @@ class FrameKind(IntEnum):
     PONG = 9
     GOAWAY = 10  # asks for no new requests on this connection
     TRACE = 11  # the trace of the request that follows with the same call id; only for nodes with Feature.TRACE
-    # A write that a follower has authorized and forwards with the caller's identity (peers/origins.py). Only for nodes
-    # with Feature.TRANSACTIONS.
+    # A write that a follower has authorized and forwards with the caller's identity (peers/origins.py).
     CHECKED = 12
 
 

@@ -10,7 +10,6 @@ from typing import Final
 
 import attrs
 
-from bankd.core.versions import CLUSTER_VERSION_FIRST
 from bankd.errors import Code, ProtocolError, Refusal
 from bankd.pb import cluster_pb2 as pb
 from bankd.status import Newcomer, NodeStatus, SnapshotPart, SnapshotTaken
@@ -83,7 +82,7 @@ def decode_node_status(body: bytes) -> NodeStatus:
     message = parse(pb.NodeStatus, body)
     if any(one.exponent > EXPONENT_MAX for one in message.sums):
         raise ProtocolError(f"the node's status has a currency with more than {EXPONENT_MAX} decimals")
-    return to_value(NodeStatus, message, cluster_version_max=message.cluster_version_max or CLUSTER_VERSION_FIRST)
+    return to_value(NodeStatus, message)
 
 
 def decode_snapshot_taken(body: bytes, at_least: LogIndex) -> SnapshotTaken:

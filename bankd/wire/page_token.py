@@ -18,8 +18,7 @@ letters encode a `Mark` in base 26: the number that identifies the bank, and a t
 from another bank's history (core/ledger/reads/marks.py). They also keep `int()`, pandas and YAML from reading 4182_3 as
 the log index 41823.
 
-Nodes of older versions refuse a text with a suffix. So clients send the suffix in a field of its own, which older nodes
-ignore.
+Clients of 0.12.0 send the suffix in a field of its own, which a node joins to the text before it decodes the cursor.
 """
 
 import re
@@ -53,7 +52,7 @@ def encode_token(query: ListTransfers, position: Position) -> str:
 
 def decode_token(query: ListTransfers, token: str) -> tuple[Position, Mark | None] | Refusal:
     """Decode a page token, or refuse it if it does not belong to `query`, the rest of the request."""
-    bare, suffix = split_suffix(token)
+    bare, suffix = _split_suffix(token)
     found = _TOKEN.fullmatch(bare)
     if found is None or found["checksum"] != _checksum(query):
         return refuse_token(query, "belongs to another request: repeat all conditions with it, or begin without one")
@@ -64,8 +63,7 @@ def decode_token(query: ListTransfers, token: str) -> tuple[Position, Mark | Non
 def refuse_token(query: ListTransfers, why: str) -> Refusal:
     """Return the refusal of a page token.
 
-    An older node refuses every token of a search. `searched` in the metadata tells a client that this node is new
-    enough, so the token itself is wrong.
+    Without `searched` in the metadata, a client of 0.12.0 would report that the node is too old for the search.
     """
     metadata = {"searched": "true"} if query.is_search else {}
     return Refusal(Code.INVALID_ARGUMENT, "PAGE_TOKEN_INVALID", f"this page_token {why}", metadata=metadata)
@@ -77,7 +75,7 @@ def encode_position(position: ChangePosition) -> str:
 
 
 def decode_position(text: str) -> tuple[ChangePosition, Mark | None] | Refusal:
-    bare, suffix = split_suffix(text)
+    bare, suffix = _split_suffix(text)
     found = _CHANGE.fullmatch(bare)
     if found is None:
         message = (
@@ -100,7 +98,7 @@ def join_suffix(text: str, suffix: str) -> str:
     return f"{text}-{suffix}" if suffix else text
 
 
-def split_suffix(text: str) -> tuple[str, str]:
+def _split_suffix(text: str) -> tuple[str, str]:
     """Return a position or a token without its suffix, and the suffix. A text without a valid suffix stays whole."""
     found = _SUFFIXED.fullmatch(text)
     return (text, "") if found is None else (found[1], found[2])
@@ -123,8 +121,8 @@ def _letters(number: int, count: int) -> str:
 def _checksum(query: ListTransfers) -> str:
     """Return the CRC-32 of a query's filters.
 
-    Nodes of all versions must compute the same checksum. So a filter that was added in a later version is included
-    only if the query uses a filter of that version or a later one.
+    Users store tokens, and any node must read them, so the checksum of a query must never change. That is why a group
+    of optional filters is included only if the query uses it or a later group. Add a new filter in the same way.
     """
     conditions = (
         query.account or "",
@@ -135,13 +133,13 @@ def _checksum(query: ListTransfers) -> str:
         query.newest_first,
         query.text,
     )
-    # Ignore the kind "extend": clients request it only from newer nodes, and a token must be valid on all nodes.
+    # The kind "extend" is not part of the checksum.
     kinds = [kind for kind in query.kinds if kind != LegKind.EXTEND]
-    newer_filters = [",".join(kinds), query.reference, query.value_date_min, query.value_date_max]
+    optional_filters = [",".join(kinds), query.reference, query.value_date_min, query.value_date_max]
     if query.caller or query.is_search:
-        newer_filters.append(query.caller)
+        optional_filters.append(query.caller)
     if query.is_search:
-        newer_filters += [query.labels, str(query.amount_min), str(query.amount_max), query.prefix]
-    checksummed = (*conditions, *newer_filters) if any(newer_filters) else conditions
+        optional_filters += [query.labels, str(query.amount_min), str(query.amount_max), query.prefix]
+    checksummed = (*conditions, *optional_filters) if any(optional_filters) else conditions
     text = "\0".join(map(str, checksummed))
     return f"{crc32(text.encode()):08x}"

@@ -10,7 +10,6 @@ from bankctl.printing.columns import INT, MICROS, MONEY, TEXT, TIME, YES_NO, Col
 from bankctl.printing.output import Format, Host, Listing, Printer, Record
 from bankctl.printing.table import TABLE_BLOCK_ROWS
 from bankd.base.text.wrapping import width
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Code, Exit
 from bankd.types import AGE_UNKNOWN_MS
 from tests.bankctl.harness import Terminal, bankctl
@@ -209,7 +208,6 @@ def test_no_line_of_a_table_is_wider_than_the_terminal_and_no_cell_is_lost(room)
 
 
 def test_in_80_columns_a_refusal_is_one_word_with_its_cause_below(server):
-    server.reads = CLUSTER_VERSION_NEWEST
     environ = {"BANKCTL_ENDPOINTS": server.address, "NO_COLOR": "1", "COLUMNS": "80"}
     bankctl("transfer", "acct1", "acct2", "9000.00", "--tx-id", "t", environ=environ)
     assert bankctl("history", "acct1", environ=environ, terminal=True).lines == [

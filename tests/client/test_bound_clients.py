@@ -50,7 +50,7 @@ def test_write_that_was_sent_stays_unknown_when_the_bank_is_replaced(number):
     assert isinstance(row.error, OutcomeUnknown)
 
 
-@pytest.mark.parametrize("number", [OURS, 0], ids=["the same number", "an older node"])
+@pytest.mark.parametrize("number", [OURS, 0], ids=["the same number", "no number"])
 def test_bound_client_passes_an_empty_node_over(number):
     table, row = bound_table("n1:1", "n2:1")
     assert table.sent(table.greet(cluster_id=8, bank=NO_BANK)) == []

@@ -6,7 +6,6 @@ import pytest
 
 from bankd import errors
 from bankd.client import NEVER, NO_FLOOR, Limit, SyncBankClient, TransactionRequest, legs
-from bankd.core.versions import CARDS_SINCE
 from bankd.types import BALANCE_MAX, LegKind
 from tests.client.every_client import every_client
 from tests.client.fake_server import FakeServer
@@ -19,7 +18,6 @@ DAY_NS = 86_400 * 10**9
 def server():
     """Ann has 1000, of which "h" holds 450 for the card. The card takes 600 a day, in one payment."""
     with FakeServer() as server, SyncBankClient(server.address) as client:
-        server.reads = CARDS_SINCE
         server.bank.open_account("ann", 1000)
         client.submit([legs.open("card", velocity=[Limit("in", "day", amount=600, count=1)]), legs.open("shop")])
         client.hold("ann", "card", 450, tx_id="h")

@@ -32,14 +32,11 @@ pytestmark = pytest.mark.slow
 async def test_call_reaches_the_node_that_it_names(connect):
     bank = FakeBank(leader_id="n1")
     with FakeServer(bank, node_id="n1") as one, FakeServer(bank, node_id="n2") as two:
-        one.reads = two.reads = 1
         async with connect([one.address, two.address]) as client:
             assert (await client.cluster.node_status()).node_id == "n1"
             assert (await client.cluster.node_status(two.address)).node_id == "n2"
             assert (await client.cluster.digest(0, endpoint=two.address)).imbalance == 0
             assert (await client.cluster.transfer_leader("n2")).leader_id == "n2"
-            with pytest.raises(BankError, match="n1 runs bankd"):
-                await client.cluster.upgrade()
 
 
 @pytest.mark.parametrize(

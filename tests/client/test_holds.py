@@ -9,7 +9,6 @@ import pytest
 
 from bankd import errors
 from bankd.client import NEVER, NO_FLOOR, BankClient, Limit, LimitUse, TransferRequest, legs
-from bankd.core.versions import HOLDS_SINCE, TRANSACTIONS_SINCE
 from bankd.types import HoldState, LegKind, Reason
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import to_error
@@ -25,7 +24,6 @@ MIDNIGHT_NS = 1_700_006_400 * 10**9  # the first one of the server's clock
 def server():
     """Account a has 1000, and b and fees nothing."""
     with FakeServer() as server:
-        server.reads = HOLDS_SINCE
         for account, balance in {"a": 1000, "b": 0, "fees": 0}.items():
             server.bank.open_account(account, balance)
         yield server
@@ -310,18 +308,3 @@ def test_wrong_argument_gets_a_clear_error_and_nothing_is_sent(client, server, c
 def test_leg_refuses_accounts_that_are_not_those_of_its_hold(bank):
     with pytest.raises(ValueError, match="another source, target or currency"):
         legs.capture(bank.get_hold("h"), target="fees")
-
-
-# Older nodes
-
-
-@async_client
-async def test_hold_does_not_spoil_the_transactions_that_an_older_cluster_can_take(client, server):
-    async def send(leg):
-        outcomes.append((await client.try_submit([leg])).ok)
-
-    server.accepts, outcomes = TRANSACTIONS_SINCE, []
-    async with anyio.create_task_group() as tasks:
-        for leg in [legs.transfer("a", "b", 1), legs.hold("a", "b", 1)] * 3:
-            tasks.start_soon(send, leg)
-    assert sorted(outcomes) == [False] * 3 + [True] * 3

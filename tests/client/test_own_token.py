@@ -93,16 +93,6 @@ def test_write_is_not_sent_if_no_node_says_whether_it_is_recorded(owner, server)
     assert owner.get_balance("b").balance == 0
 
 
-def test_node_without_dry_runs_is_asked_for_the_id(owner, client, server):
-    server.reads = server.bank.version = 1
-    for write in (WRITES["id"], WRITES["account"]):
-        with pytest.raises(errors.InvalidArgument, match="contains the caller's token"):
-            write(owner, TOKEN)
-        write(client, TOKEN)
-        write(owner, TOKEN)
-    assert client.get_balance("b").balance == 1
-
-
 def test_placeholder_for_a_token_refuses_nothing(server):
     with SyncBankClient(server.address, token="test") as bank:
         assert bank.transfer("a", "b", 1, tx_id="test-1").ok

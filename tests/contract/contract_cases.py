@@ -568,7 +568,7 @@ ELSEWHERE = {
     **dict.fromkeys(("K56", "K57", "K58"), "tests/core/ledger"),
     **dict.fromkeys(("K59", "K60"), "tests/shipper and tests/storage/archive"),
     **dict.fromkeys(("K61", "K62", "K63"), "tests/client/test_cards.py"),
-    "K64": "tests/project/compatibility/test_old_programs_and_cards.py",
+    "K64": "tests/server/gateway/test_holds.py",
     "K65": "tests/client/spending/test_figures.py",
     "K66": "tests/embedded/test_backup_wait.py",
     "K40": "tests/server/gateway/test_holds.py, and tests/core",

@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from bankd.core.ledger.commands import SubmitTransfers
-from bankd.core.versions import CLUSTER_VERSION_FIRST, CLUSTER_VERSION_NEWEST, Versions
+from bankd.core.versions import CLUSTER_VERSION_NEWEST, TRANSACTIONS_SINCE, Versions
 from bankd.errors import Refusal
 from bankd.pb import bank_pb2, ledger_pb2
 from bankd.wire.bundles import BUNDLED_BYTES_MAX, join_items, read_item
@@ -165,7 +165,7 @@ REQUESTS = {TRANSFERS: edited(ROWS), TRANSACTIONS: edited(edited(INSIDE).map(lam
 @pytest.mark.slow
 @pytest.mark.parametrize("method", REQUESTS)
 @settings(max_examples=300)
-@given(data=st.data(), version=st.just(CLUSTER_VERSION_NEWEST) | st.integers(CLUSTER_VERSION_FIRST, 9))
+@given(data=st.data(), version=st.just(CLUSTER_VERSION_NEWEST) | st.integers(TRANSACTIONS_SINCE, 9))
 def test_bundle_is_valid_exactly_if_each_call_is_and_then_has_their_rows(method, data, version):
     bodies = data.draw(st.lists(REQUESTS[method], min_size=4, max_size=10))
     check_bundles(method, bodies, version)

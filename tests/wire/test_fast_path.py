@@ -177,9 +177,7 @@ def test_question_for_a_balance_is_that_of_protobuf(account):
 
 @given(st.integers(0, BALANCE_MAX), st.integers(1, 2**63 - 1))
 def test_latest_balance_is_read(balance, index):
-    of_older_node = GetBalanceResponse(balance=balance, index=index).SerializeToString()
-    for body in (encode_balance(BalanceFound(balance), index), of_older_node):
-        assert decode_latest_balance(body) == (balance, index)
+    assert decode_latest_balance(encode_balance(BalanceFound(balance), index)) == (balance, index)
 
 
 @pytest.mark.parametrize(

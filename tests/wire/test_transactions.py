@@ -36,7 +36,6 @@ from bankd.wire.transactions import (
     decode_transactions_done,
     encode_transactions_done,
     transactions_request,
-    version_of_legs,
 )
 from bankd.wire.transactions.columns import decode_transactions
 from tests.core.ledger.bank import Bank
@@ -44,7 +43,6 @@ from tests.core.ledger.legs import (
     capture,
     chain,
     check,
-    close_period,
     currency,
     hold,
     open_,
@@ -89,26 +87,10 @@ def test_a_request_may_have_the_most_labels_and_limits_in_each_of_the_most_legs(
     assert decode(transactions_request([one] * BATCH_LEGS_MAX)).command.leg_count == BATCH_LEGS_MAX
 
 
-@pytest.mark.parametrize(("version", "optional"), [(6, {}), (7, {"caller": ["till"]})])
-def test_a_batch_of_transfers_has_its_caller_from_version_7_on(version, optional):
+def test_a_batch_of_transfers_has_its_caller():
     body = submit_transfers_request(["t"], ["ann"], ["shop"], [1]).SerializeToString()
-    write = decode_request(Method.SUBMIT_TRANSFERS, body, Versions(version, 7), ORIGIN)
-    assert write.command.optional == logged(write, version).optional == optional
-
-
-def test_a_client_cannot_write_its_own_origin():
-    forged = entry_pb2.Command(origin=entry_pb2.Origin(caller="admin")).SerializeToString()
-    body = submit_transfers_request(["t"], ["ann"], ["shop"], [1]).SerializeToString() + forged
-    assert logged(decode_request(Method.SUBMIT_TRANSFERS, body)).optional == {}
-
-
-@pytest.mark.parametrize(
-    ("leg", "needs"),
-    [(PAY, 7), (hold("ann", "shop", 1), 8), (update("ann", velocity="none"), 8)],
-)
-def test_a_cluster_of_version_6_names_the_version_that_the_legs_need(leg, needs):
-    refusal = decode(transactions_request([transaction("t", PAY, leg)]), Versions(6, 8))
-    assert f"needs cluster version {needs}, and this cluster has version 6" in refusal.message
+    write = decode_request(Method.SUBMIT_TRANSFERS, body, origin=ORIGIN)
+    assert write.command.optional == logged(write).optional == {"caller": ["till"]}
 
 
 @pytest.mark.parametrize(
@@ -120,12 +102,12 @@ def test_a_cluster_of_version_6_names_the_version_that_the_legs_need(leg, needs)
         ([update("ann", ceiling=1, spend_until=NO_END)], "spend_until"),
     ],
 )
-def test_chains_and_ends_are_refused_before_version_10(legs, field):
+def test_field_of_a_leg_is_refused_until_the_cluster_has_its_version(legs, field):
+    """Version 10 stands in for the next one."""
     request = transactions_request([transaction("t", *legs)])
     assert decode(request, Versions(9, 10)).metadata == {"field": field, "version": "10"}
     assert decode(request, Versions(9, 9)).reason == "FIELD_UNKNOWN"
     assert logged(decode(request, Versions(10, 10)), 10).transactions[0].legs == legs
-    assert version_of_legs([close_period("2026-10-31"), *legs]) == 10
 
 
 def test_a_field_that_the_node_does_not_know_refuses_the_request():

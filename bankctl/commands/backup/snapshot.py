@@ -53,7 +53,7 @@ TAKEN: Final = (
     Column("size_bytes", BYTES, "SIZE"),
     Column("content_id", TEXT, in_table=False),
     Column("read", TEXT),  # linearizable or stale. A stale snapshot may lack the latest acknowledged writes.
-    Column("taken_ms", INT),  # absent: the node does not report it
+    Column("taken_ms", INT),  # absent: unknown
 )
 BACKUP: Final = (
     Column("file", TEXT),

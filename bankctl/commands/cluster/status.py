@@ -44,7 +44,7 @@ CLUSTER: Final = (
     Column("voters", INT),
     Column("voters_reached", INT),
     Column("imbalance", MONEY),
-    Column("cluster_version", INT),  # absent: no node reports it
+    Column("cluster_version", INT),
 )
 # Shown once the bank has had a hold.
 HOLDS: Final = (Column("open_holds", INT), Column("open_holds_max", INT), Column("overdue_holds", INT))
@@ -219,7 +219,7 @@ def node_row(view: ClusterView, node: NodeView) -> Row:
         "behind": None if node.status.role == "leader" or behind is None else max(0, behind),
         "fsync_p99_us": node.status.fsync_p99_us or None,
         "version": node.status.version,
-        "cluster_version_max": node.status.cluster_version_max if node.status.cluster_version else None,
+        "cluster_version_max": node.status.cluster_version_max,
         "data_dir": node.status.data_dir or None,
         "data_dir_is_new": node.status.data_dir_is_new if node.status.data_dir else None,
         "shortages": "; ".join(shortage.text for shortage in node.status.shortages) or None,
@@ -237,7 +237,7 @@ def role_of(node: NodeView) -> str:
 
 
 def disk_row(status: NodeStatus) -> Row:
-    """The disk use of a node. Nodes of version 0.1 may not report it."""
+    """The disk use of a node. A tenant does not see it."""
     if not status.log_bytes:
         return {}
     return {
@@ -254,7 +254,7 @@ def disk_row(status: NodeStatus) -> Row:
 
 
 def security_row(security: SecurityStatus | None) -> Row:
-    """What a node accepts, and from whom. Nodes of version 0.1 do not report it."""
+    """What a node accepts, and from whom. A tenant does not see it."""
     if security is None:
         return {}
     return {

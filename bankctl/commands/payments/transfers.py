@@ -16,7 +16,7 @@ import attrs
 from bankctl.commands.payments import transactions
 from bankctl.commands.payments.sending import before_sending, begin, id_conflict, refused_before, send_again
 from bankctl.errors import CommandFailed, Failure, failure_of
-from bankctl.ledger.causes import LOOK_S, cause, find_background, find_missing, hold_fate, overdraft
+from bankctl.ledger.causes import LOOK_S, cause, find_background, hold_fate, overdraft
 from bankctl.ledger.currencies import Currencies, read_amount
 from bankctl.ledger.lookups import Lookups
 from bankctl.ledger.outcomes import STATUS, action, named_values, optional_columns, outcome, row_of
@@ -199,10 +199,9 @@ def _warn_if_refunded(context: CommandContext, paid: Transfer) -> None:
 
 def refusal(context: CommandContext, result: Transfer, error: BankError, *, is_repeated: bool) -> CommandFailed:
     """Return the failure for a transfer that the ledger refused, now or when it first saw the id."""
-    missing = find_missing(context, [result]).get(result.tx_id, ())
     background = find_background(context, result)
     failure = failure_of(error, result.exponent, result.kind)
-    if missing:
+    if missing := result.missing:
         metadata = {**failure.metadata, "missing": ",".join(missing)}
         failure = attrs.evolve(failure, message=f"no such account: {', '.join(missing)}", metadata=metadata)
     elif result.reason is Reason.INSUFFICIENT_FUNDS:
@@ -215,7 +214,7 @@ def refusal(context: CommandContext, result: Transfer, error: BankError, *, is_r
         failure = attrs.evolve(failure, message=cause(result, known=background))
     if is_repeated:
         return refused_before(
-            failure, f"{result.kind} {result.tx_id} was {outcome(result, missing, background)}", result.time_ns
+            failure, f"{result.kind} {result.tx_id} was {outcome(result, known=background)}", result.time_ns
         )
     return CommandFailed(failure)
 
@@ -247,10 +246,8 @@ def status(context: CommandContext, *, tx_id: str, read: ReadMode) -> Exit:
         raise not_recorded(tx_id, "sending it with the same id is safe", read)
     if isinstance(found, Transaction):
         return transactions.show(context, found)
-    missing = find_missing(context, [found]).get(found.tx_id, ())
-    row = {**row_of(found), "missing": ",".join(missing) or None}
-    text = f"{text_of(context, found, missing, find_background(context, found))}   {to_the_millisecond(found.time_ns)}"
-    context.printer.record(Record(COLUMNS, row, text))
+    text = f"{text_of(context, found, find_background(context, found))}   {to_the_millisecond(found.time_ns)}"
+    context.printer.record(Record(COLUMNS, row_of(found), text))
     return Exit.OK if found.ok else Exit.REFUSED
 
 
@@ -264,13 +261,11 @@ def not_recorded(tx_id: str, hint: str, read: ReadMode = LINEARIZABLE) -> Comman
     )
 
 
-def text_of(
-    context: CommandContext, result: Transfer, missing: tuple[str, ...] = (), background: Background = NOTHING_KNOWN
-) -> str:
+def text_of(context: CommandContext, result: Transfer, background: Background = NOTHING_KNOWN) -> str:
     """Return a transfer and its outcome as one line for people."""
     returned = (
         [f"reversed {money_of(result, result.reversed)} by {', '.join(result.reversals)}"] if result.reversed else []
     )
     index = context.printer.details(f"index {result.index}")
-    recorded = [action(result), outcome(result, missing, background), *index, f"id {result.tx_id}"]
+    recorded = [action(result), outcome(result, known=background), *index, f"id {result.tx_id}"]
     return "   ".join([*recorded, *named_values(NAMED, row_of(result)), *returned])

@@ -74,6 +74,7 @@ def read_changes(source: NodeSource, position: str, is_too_late: EntryTest, rows
     decoded = decode_position(position)
     assert not isinstance(decoded, Refusal), f"{position} is no position"
     after, mark = decoded
+    assert mark is not None, f"{position} has no suffix"
     entry_row = _find_row(source, lambda index, _: index >= after.index)
     end = _find_row(source, is_too_late)
     if end - entry_row < rows_min:
@@ -101,7 +102,7 @@ def _find_row(source: NodeSource, test: EntryTest) -> int:
 class _Feed:
     """Merges the openings of accounts with the rows of blocks, and gives each change its position."""
 
-    def __init__(self, accounts: Accounts, after: ChangePosition, mark: Mark | None) -> None:
+    def __init__(self, accounts: Accounts, after: ChangePosition, mark: Mark) -> None:
         self._accounts = accounts
         self._transfers = Transfers(accounts)  # It has no rows, and only completes those of blocks.
         currencies = accounts.currencies.by_number
@@ -157,8 +158,8 @@ class _Feed:
             yield change_of((f"{account.created_index}_{place}{self._suffix(account.created_ns)}", account, None))
 
     def _suffix(self, time_ns: int) -> str:
-        """Return what follows the place in the position of a change at this time. Old nodes give positions none."""
-        return "" if self._mark is None else join_suffix("", encode_suffix(mark_at(self._mark.bank, time_ns)))
+        """Return what follows the place in the position of a change at this time."""
+        return join_suffix("", encode_suffix(mark_at(self._mark.bank, time_ns)))
 
     def _change(self, block: HistoryBlock, offset: int, position: str) -> Change:
         return change_of((position, self._transfers.complete(block.transfer(block.first_row + offset)), None))

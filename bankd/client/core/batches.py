@@ -15,7 +15,6 @@ import attrs
 
 from bankd.client.core.pending import ClientCall, Pending
 from bankd.client.toolkit.tokens import Token
-from bankd.core.versions import CLUSTER_VERSION_FIRST
 from bankd.errors import BankError, InvalidArgument, Refusal
 from bankd.wire.methods import Method
 
@@ -57,7 +56,6 @@ class BatchRow(Pending[T]):
     """One write of one caller, which may be sent together with others. Its id is the `idempotency_key`."""
 
     method: ClassVar[Method]
-    since: int = CLUSTER_VERSION_FIRST  # the cluster version that its fields need
 
     @classmethod
     def batch(cls, rows: Sequence[Self]) -> JoinedRows[T]:

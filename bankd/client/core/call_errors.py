@@ -52,7 +52,16 @@ def describe(error: BaseException) -> str:
 
 def too_old(node_id: str, software: str) -> Refusal:
     """Return the refusal for a call that the node does not know, or of which it would ignore a part."""
-    message = f"{node_id} runs {software or 'an older program'}, which does not know all of this call; nothing was sent"
+    message = f"{node_id} runs {software}, which does not know all of this call; nothing was sent"
+    return Refusal(Code.FAILED_PRECONDITION, PROGRAM_TOO_OLD, message, metadata={"nodes": node_id})
+
+
+def unsupported_node(node_id: str, software: str) -> Refusal:
+    """Return the refusal of a node that lacks `Feature.BASE`, and so would silently drop fields such as a memo."""
+    message = (
+        f"{node_id} runs {software}, which is too old for this client; nothing was sent "
+        "(upgrade the node to 0.12.0 or later)"
+    )
     return Refusal(Code.FAILED_PRECONDITION, PROGRAM_TOO_OLD, message, metadata={"nodes": node_id})
 
 

@@ -10,7 +10,7 @@ from functools import partial
 
 from bankd.client.core.pending import ClientCall, Extension, T
 from bankd.core.ledger.queries import LogPage, ReadLog
-from bankd.core.versions import CLUSTER_VERSION_FIRST, CLUSTER_VERSION_NEWEST
+from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import BankError, Code, ProtocolError, Refusal
 from bankd.status import (
     ClusterVersion,
@@ -114,8 +114,8 @@ def read_log(after: int, extension: Extension | None = None) -> ClientCall[LogPa
 
 
 # A leader raises the cluster version to the newest one that its own program reads. So a leader with an old program
-# finds nothing to do and answers OK, although other members wait for a newer version. Released leaders cannot be
-# changed, so the client compares the statuses of the members itself before it asks.
+# finds nothing to do and answers OK, although other members wait for a newer version. That is why the client
+# compares the statuses of the members itself before it asks.
 
 
 def check_programs(statuses: Sequence[NodeStatus]) -> int:
@@ -124,7 +124,7 @@ def check_programs(statuses: Sequence[NodeStatus]) -> int:
     Raises BankError: the members run different programs, or a member that does not answer may run a newer one.
     """
     member_ids = {member.node_id for member in _best_informed(statuses).members}
-    supported = {one.node_id: max(one.cluster_version_max, CLUSTER_VERSION_FIRST) for one in statuses}
+    supported = {one.node_id: one.cluster_version_max for one in statuses}
     current = _current_version(statuses)
     target = max([current, *(version for node, version in supported.items() if node in member_ids)])
     if current < target:
@@ -154,7 +154,7 @@ def _best_informed(statuses: Sequence[NodeStatus]) -> NodeStatus:
 
 
 def _current_version(statuses: Sequence[NodeStatus]) -> int:
-    return max(CLUSTER_VERSION_FIRST, *(status.cluster_version for status in statuses))
+    return max(status.cluster_version for status in statuses)
 
 
 def _not_connected(nodes: Iterable[str], version: int) -> BankError:

@@ -107,18 +107,13 @@ class Coalescer:
         return Request(call, rows, deadline, rebuild=partial(_without_finished, rows))
 
     def _take_rows(self) -> list[AnyRow]:
-        """Remove and return the rows for the next request.
-
-        Like the first queued row, they are all transfers or all transactions, and need the same cluster version
-        (`since`). If versions were mixed, a cluster that is too old for memos, for example, would refuse the whole
-        request because of one row with a memo.
-        """
+        """Remove and return the rows for the next request: transfers or transactions, like the first queued row."""
         rows = self.rows[:GATHERED_ROWS_MAX]
         del self.rows[:GATHERED_ROWS_MAX]
-        kind, version = type(rows[0]), rows[0].since
-        others = [row for row in rows if row.since != version or type(row) is not kind]
+        kind = type(rows[0])
+        others = [row for row in rows if type(row) is not kind]
         if others:
-            rows = [row for row in rows if row.since == version and type(row) is kind]
+            rows = [row for row in rows if type(row) is kind]
         count = kind.fitting(rows)
         self.rows[:0] = others + rows[count:]  # The rest returns to the front of the queue.
         return rows[:count]

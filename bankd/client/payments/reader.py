@@ -113,8 +113,6 @@ class PaymentReader(RowCache):
         if len(legs) < SEARCHED_LEGS_MIN:
             return legs
         tenant_prefixes = await self._node.read_prefixes()
-        if tenant_prefixes is None:  # The node is too old to report them.
-            return legs
         # Group the legs by the history in which to search. A tenant must search the history of an account that it may
         # read. For other callers `tenant_prefixes` is empty and matches no account. Their legs all go under the key
         # None, which stands for the whole bank.

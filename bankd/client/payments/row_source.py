@@ -136,10 +136,9 @@ class RowSource:
         """Choose how to find texts in the bank or in a prefix."""
         selection = self.selection
         readable = await self.node.read_prefixes() if selection.prefix else ()
-        if readable == ():  # The whole bank can be searched.
+        if not readable:  # The whole bank can be searched.
             return Stage.BY_TEXT
-        # `readable` is None if the node is too old to report the prefixes.
-        covers_tenant = readable is not None and all(prefix.startswith(selection.prefix) for prefix in readable)
+        covers_tenant = all(prefix.startswith(selection.prefix) for prefix in readable)
         # With `since`, the node would have to scan all of the earlier history for holds, however short the period.
         if covers_tenant and selection.texts.rarest.labels and not selection.since_ns:
             return Stage.BY_LABELS_IN_PREFIX
@@ -147,7 +146,7 @@ class RowSource:
 
     async def _list_rare_matches(self) -> Sequence[Transfer] | None:
         """Return the rows of the bank with the reference or the labels, if they are few and the caller is no tenant."""
-        if await self.node.read_prefixes() != ():  # The caller is a tenant, or the node is too old to say (None).
+        if await self.node.read_prefixes():  # The caller is a tenant.
             return None
         conditions = self.selection.texts.rarest.conditions | Conditions(kinds=KINDS_WITH_TEXTS, newest_first=True)
         page = await self._list(None, FEW_MATCHES, conditions)
@@ -294,7 +293,7 @@ class RowSource:
         cursor, selection = self.cursor, self.selection
         # The node's filter may drop captured holds, which an undo needs.
         needs_holds = self._open_holds is not None or not self.with_refunds
-        is_mid_page = cursor.rows_done or cursor.lines_done or cursor.payments_done
+        is_mid_page = cursor.rows_done or cursor.lines_done
         if not self.is_scan or needs_holds or is_mid_page:
             return False
         return selection.leg_amount is None and (not selection.party.name or count >= SIFTED_PAGE_MIN)

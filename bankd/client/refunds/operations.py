@@ -185,7 +185,7 @@ async def _send_reversal(
     source = original.target
     target = original.source
     memo, reference, value_date, labels = fields["memo"], fields["reference"], fields["value_date"], fields["labels"]
-    if value_date is None and not labels and force is False:  # a plain transfer, which older clusters accept, too
+    if value_date is None and not labels and force is False:  # A plain transfer can carry all other fields.
         row = calls.transfer_row(
             source, target, amount, tx_id, memo=memo, reference=reference, reverses=original.tx_id,
             currency=original.currency,

@@ -29,7 +29,7 @@ def recorded_legs(reservation: Transaction, amount: int, force: bool, sent: Tran
             rebuilt.append(_capture(hold, row.amount, force))
         elif row.rest:  # The leg named no amount, and so released all that was left.
             rebuilt.append(_release(hold, None))
-        else:  # Clients up to 0.4.0 named the hold's original amount in the release.
+        else:  # The recorded release names the hold's original amount.
             rebuilt.append(_release(hold, hold.held))
     return rebuilt
 

@@ -146,10 +146,9 @@ def check_id(tx_id: str) -> None:
 def may_be_retry(done: Transaction) -> bool:
     """Whether this error may mean that the call is a retry, and has chosen other sources than the first try.
 
-    Usually that is an id conflict. But the caller may also lack the rights for a new account, or the cluster may be too
-    old for a second source.
+    Usually that is an id conflict. But the caller may also lack the rights for a new account.
     """
-    codes = (Code.ALREADY_EXISTS, Code.PERMISSION_DENIED, Code.FAILED_PRECONDITION)
+    codes = (Code.ALREADY_EXISTS, Code.PERMISSION_DENIED)
     return done.status is TransferStatus.UNKNOWN and done.error is not None and done.error.code in codes
 
 

@@ -21,7 +21,6 @@ from bankd.server.grpc.rpc_handlers import TIMEOUT_S_DEFAULT, BankCalls, token_o
 from bankd.server.http2 import calls
 from bankd.server.http2.calls import Call
 from bankd.wire.methods import Method
-from bankd.wire.page_token import split_suffix
 from bankd.wire.requests import decode_request
 
 PATH: Final = "/bank.v1.LedgerService/WatchChanges"
@@ -103,7 +102,8 @@ class _Stream:
             return
         page = ledger_pb2.ListChangesResponse.FromString(answer)
         is_first = not self._request.wait_ms  # Only the first poll does not wait.
-        self._request.after, self._request.after_suffix = split_suffix(page.position)
+        self._request.after = page.position
+        self._request.ClearField("after_suffix")  # It belonged to the position at which the stream began.
         if page.changes or is_first:
             self._call.on_drained = self.ask
             self._call.send(answer)

@@ -34,10 +34,7 @@ async def account(visit: Visit) -> Values:
     is_filtered = any(conditions.values())
     # End the list at the index at which the account was read. The balance after the newest listed payment then equals
     # the account's balance, which the page shows above the list.
-    until_index = shown_account.index
-    if visit.text("page"):  # In URLs from earlier releases, pages after the first carry the index as `at_index`.
-        until_index = visit.whole("at_index") or until_index
-    conditions |= {"until_index": until_index, "at_least": shown_account.index}
+    conditions |= {"until_index": shown_account.index, "at_least": shown_account.index}
     activity = await find_payments(bank, conditions, visit.text("page"), account=visit.id())
     # By default the chart has a point for each listed payment. A filtered list has gaps, so its chart is by day.
     default_span = "month" if is_filtered else ""

@@ -8,8 +8,8 @@ log. A follower sends both to the leader in one CHECKED frame, whose body is:
     request      as the client sent it
 
 A transfer with `force` skips the rules of its accounts, so the leader must never get one without the caller's
-restrictions. That is why one frame has both parts. CHECKED is a kind of frame and not a flag, because an older follower
-forwards the flags of its clients unchecked.
+restrictions. That is why one frame has both parts. CHECKED is a kind of frame and not a flag, so that a client cannot
+make a follower forward it.
 """
 
 from collections.abc import Iterable

@@ -12,8 +12,8 @@ An encoded block has less than BLOCK_BYTES_MAX. Encoded blocks may be joined in 
 any such run. It ignores fields that a newer release added within version 1. It checks only the shape of the blocks:
 LedgerBuilder checks whether they are a valid state.
 
-Fields added in cluster version 7 or later are absent unless the state uses them. Older releases would ignore them, but
-never get that far: they refuse the header of the snapshot, which has the cluster version (storage/snapshots/format.py).
+Fields added in cluster version 7 or later are absent unless the state uses them. A release that does not know them
+never ignores them: it refuses the header of the snapshot, which has the cluster version (storage/snapshots/format.py).
 
 512 transfers with ids of 36 characters take 24 KB. Encoding them takes 0.15 ms, and decoding 0.2 ms. The decoders write
 `field[:]` to copy a repeated protobuf field into a list, which is faster to read than the field.

@@ -4,7 +4,6 @@ import re
 
 import pytest
 
-from bankctl.ledger.causes import missing_at
 from bankctl.session import command_context
 from bankd.errors import Code, Exit, Refusal
 from tests.client.fake_server import Answer, DropAfter, NeverAnswer, Refuse
@@ -155,21 +154,6 @@ def test_an_old_refusal_names_its_cause_as_of_then(ask):
     assert ask("status t1 -o json").json["missing"] == "acct3"
 
 
-@pytest.mark.parametrize(
-    ("opened", "missing"),
-    [
-        ({"a": 5, "b": None}, ("b",)),
-        ({"a": 5, "b": 10}, ("b",)),
-        ({"a": None, "b": 10}, ("a", "b")),
-        ({"a": 5, "b": 9}, ("b",)),  # opened by the transfer's own entry, after it
-        ({"a": None, "b": 9}, ("a",)),
-        ({"a": 9, "b": 9}, ()),  # one of them
-    ],
-)
-def test_which_account_was_missing_follows_from_when_it_was_opened(opened, missing):
-    assert missing_at(9, opened) == missing
-
-
 @pytest.mark.parametrize("form", ["text", "table"])
 def test_people_never_read_that_a_refused_transfer_was_committed(ask, form):
     ask("transfer acct1 acct2 99.00 --tx-id t1")
@@ -279,7 +263,6 @@ def test_verbose_tells_the_id_before_it_is_sent(ask):
 
 
 def test_a_memo_is_shown_with_its_transfer(ask, server):
-    server.reads = 2
     assert ask("transfer acct1 acct2 1.00 --tx-id t1 --memo rent").out.startswith(
         "acct1 -> acct2  1.00   committed   index 3   id t1   memo rent "
     )
@@ -289,7 +272,6 @@ def test_a_memo_is_shown_with_its_transfer(ask, server):
 
 
 def test_a_transfer_is_reversed_in_parts_and_never_by_more_than_it_moved(ask, server):
-    server.reads = 4
     ask("transfer acct1 acct2 3.00 --tx-id t1 --reference inv-7")
     ran = ask("reverse t1 --amount 1.00 --tx-id r1 --memo refund")
     assert ran.out.startswith("acct2 -> acct1  1.00   committed   index 4   id r1   memo refund   reverses t1 ")
@@ -311,7 +293,6 @@ def test_a_transfer_is_reversed_in_parts_and_never_by_more_than_it_moved(ask, se
 
 
 def test_a_reversal_of_all_is_not_answered_by_that_of_a_part(ask, server):
-    server.reads = 4
     ask("transfer acct1 acct2 3.00 --tx-id t1")
     ask("reverse t1 --amount 1.50 --tx-id r1")
     ran = ask("reverse t1 --tx-id r1")
@@ -321,7 +302,6 @@ def test_a_reversal_of_all_is_not_answered_by_that_of_a_part(ask, server):
 
 def test_a_reversal_of_what_cannot_be_reversed_does_not_speak_of_a_rest(ask, server):
     """The original may be a reversal itself, or have as many reversals as it can."""
-    server.reads = 4
     ask("transfer acct1 acct2 3.00 --tx-id t1")
     ask("reverse t1 --tx-id r1")
     ran = ask("reverse r1 --tx-id r2")
@@ -331,7 +311,6 @@ def test_a_reversal_of_what_cannot_be_reversed_does_not_speak_of_a_rest(ask, ser
 
 
 def test_reversal_beyond_the_limit_names_the_limit_and_what_to_do(ask, server):  # K20
-    server.reads = 4
     ask("transfer acct1 acct2 3.00 --tx-id t1")
     server.bank.apply(batch(*[(f"r{number}", "acct2", "acct1", 1, "", "", "t1") for number in range(100)]))
     ran = ask("reverse t1")

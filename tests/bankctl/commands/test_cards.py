@@ -5,7 +5,6 @@ import shlex
 
 import pytest
 
-from bankd.core.versions import CARDS_SINCE
 from bankd.errors import Exit
 from tests.bankctl.harness import bankctl
 
@@ -27,7 +26,6 @@ def ask(server):
     def ask(line):
         return bankctl(*shlex.split(line), environ={"BANKCTL_ENDPOINTS": server.address})
 
-    server.reads = server.bank.version = CARDS_SINCE
     server.bank.open_account("ann", 500_00)
     server.bank.open_account("hotel", 0)
     ask("hold create ann hotel 300 --tx-id stay")

@@ -5,6 +5,7 @@ import pytest
 
 from bankctl.commands.cluster import status as commands
 from bankd.base.cluster_view import checks_of, unfinished_change, view_of
+from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Code, Exit, Refusal, Unavailable
 from bankd.server.node.admission.resources import history_shortage
 from bankd.status import MeshMember, NodeStatus, SecurityStatus, Shortage
@@ -220,31 +221,26 @@ def test_leadership_moves_to_the_node_named(cluster):
 
 
 def test_version_of_the_cluster_is_raised_once_every_node_reads_the_new_one(cluster):
-    cluster[2].reads = cluster[2].bank.version = 1
+    old, new = CLUSTER_VERSION_NEWEST, CLUSTER_VERSION_NEWEST + 1
     for server in cluster[:2]:
-        server.reads = 2
+        server.reads = new
     shown = ask(cluster, "cluster status -o json")
-    assert shown.json["cluster_version"] == "1"
-    assert [node.get("cluster_version_max") for node in shown.json["nodes"]] == ["2", "2", None]
+    assert shown.json["cluster_version"] == str(old)
+    assert [int(node["cluster_version_max"]) for node in shown.json["nodes"]] == [new, new, old]
     assert (
-        "n3 must run a newer bankd before the cluster version can be raised from 1 to 2"
+        f"n3 must run a newer bankd before the cluster version can be raised from {old} to {new}"
         in ask(cluster, "cluster status").err
     )
-    cluster[2].reads = 2
-    assert "run bankctl cluster upgrade" in ask(cluster, "cluster status").err
-    assert ask(cluster, "cluster upgrade -o json").out == '{"cluster_version":"2","index":"9"}\n'
-    assert ask(cluster, "cluster status").err == ""
-    assert "ok    version   of the cluster is 2" in ask(cluster, "cluster health").lines
-
-
-def test_upgrade_is_not_asked_of_a_node_with_an_old_program(cluster):
-    for server in cluster:
-        server.reads = 1
-    ran = ask(cluster, "cluster upgrade")
-    assert ran.exit is Exit.UNAVAILABLE
-    assert ran.err.startswith("error: PROGRAM_TOO_OLD: n1 runs bankd ")
-    assert "start it with a newer bankd" in ran.err
+    refused = ask(cluster, "cluster upgrade")
+    assert refused.exit is Exit.UNAVAILABLE
+    assert refused.err.startswith("error: PROGRAM_TOO_OLD: the bankd release on n3 ")
+    assert "start it with a newer bankd" in refused.err
     assert Method.UPGRADE_CLUSTER not in [method for method, _ in cluster[0].requests]
+    cluster[2].reads = new
+    assert "run bankctl cluster upgrade" in ask(cluster, "cluster status").err
+    assert ask(cluster, "cluster upgrade -o json").out == f'{{"cluster_version":"{new}","index":"9"}}\n'
+    assert ask(cluster, "cluster status").err == ""
+    assert f"ok    version   of the cluster is {new}" in ask(cluster, "cluster health").lines
 
 
 def test_a_healthy_cluster_ends_with_ok(cluster):
@@ -467,11 +463,10 @@ def test_a_view_without_any_answer_is_the_first_error():
     [
         (["aa", "aa", "aa"], None),
         (["", "", ""], None),
-        (["aa", "aa", ""], "cannot be compared with those of n3, so a revoked token may still work"),
         (["aa", "bb", "aa"], "differ between n1/n3 and n2, so a revoked token may still work: copy the newest"),
         (["aa", "aa", "aa, outdated"], "n3 could not load auth.tokens, so a revoked token may still work"),
     ],
-    ids=["the same", "all of 0.8", "a node of 0.8", "different", "not loaded"],
+    ids=["the same", "no file", "different", "not loaded"],
 )
 def test_health_warns_if_a_revoked_token_may_still_work(cluster, callers, warning):
     for server, said in zip(cluster, callers, strict=True):
@@ -492,8 +487,7 @@ def test_plain_text_and_callers_without_tokens_are_reported(cluster):
     assert [line for line in ran.lines if line.split()[1] in ("plain", "tls", "auth")] == [
         "warn  plain     n1, n2 take plain text from other machines (listen.allow_remote_plaintext): "
         "it can be read and changed on its way",
-        "ok    tls       connections in plain text: n1 with n2, n3, 1 client; n2 with 2 clients; "
-        "n3, whose program has no TLS",
+        "ok    tls       connections in plain text: n1 with n2, n3, 1 client; n2 with 2 clients",
         "warn  auth      n1 lets clients without a token do everything: "
         "auth.required takes effect only after bankctl cluster upgrade",
     ]

@@ -10,7 +10,6 @@ from bankctl.commands.accounts import account_list
 from bankctl.commands.history.export import lines as export
 from bankd.client import SyncBankClient
 from bankd.core.ledger.queries import AccountsPage
-from bankd.core.versions import TRANSACTIONS_SINCE
 from bankd.errors import Exit
 from tests.bankctl.commands.asking import ask as ask
 from tests.bankctl.commands.asking import asker, records
@@ -180,15 +179,6 @@ def test_the_id_of_a_reservation_suggests_the_command_that_ends_all_its_holds(as
     assert ask("submit --tx-id job --leg 'hold acct2 hotel 1' --leg 'hold ann hotel 1'").exit is Exit.OK
     assert "bankctl hold settle job AMOUNT" in " ".join(ask("hold release job").err.split())
     assert (ask("hold settle job 0").exit, ask("hold list").out.count("job#")) == (Exit.OK, 0)
-
-
-def test_an_older_cluster_says_what_it_cannot_and_still_lists_all_kinds(ask, server, tmp_path):
-    server.accepts = server.bank.version = TRANSACTIONS_SINCE
-    for line in (STAY, "account update ann --velocity out/day=1"):
-        assert "CLUSTER_VERSION_TOO_LOW" in ask(line).err, line
-    ask("account update ann --floor -1")
-    assert "update" in ask("history --kind all").out
-    assert "5 changes added" in ask(f"export {tmp_path}/all.csv").out
 
 
 def test_a_hold_that_finds_nothing_says_that_none_opened(ask):
@@ -423,7 +413,7 @@ def test_an_old_export_keeps_its_columns_and_has_a_capture_as_a_transfer(ask, tm
     ask("hold release stay")
     ask("hold capture stay")
     ask(f"export {file}")
-    assert records(file.read_text())[-1]["amount"] == "0.00"  # an earlier program writes this line, too
+    assert records(file.read_text())[-1]["amount"] == "0.00"
 
 
 def test_an_export_without_the_columns_for_holds_says_so(ask, tmp_path, monkeypatch):

@@ -7,7 +7,6 @@ from datetime import UTC, datetime
 import pytest
 
 from bankd.client import SyncBankClient
-from bankd.core.versions import HOLDS_SINCE
 from bankd.errors import Exit, PeriodClosed, PeriodNotOver
 from tests.bankctl.harness import bankctl
 
@@ -100,9 +99,3 @@ def test_python_client_raises_a_class_for_each_refusal(server, ask):
             bank.transfer("acct1", "acct2", 1, value_date=period.last_day)
         with pytest.raises(PeriodNotOver, match="2036-12-02 had not ended"):
             bank.close_period("2036-12-02")
-
-
-def test_older_cluster_makes_statements_and_lists_all_kinds_but_closes_nothing(server, ask):
-    server.accepts = server.bank.version = HOLDS_SINCE
-    assert [ask(line).exit for line in ("statement acct1 --month 2036-11", "history --kind all")] == [Exit.OK] * 2
-    assert "CLUSTER_VERSION_TOO_LOW" in ask("period close 2036-11").err

@@ -7,7 +7,6 @@ import pytest
 
 from bankctl.commands.payments import transactions
 from bankctl.ledger import causes
-from bankd.core.versions import SPENDING_SINCE
 from bankd.errors import Exit, Refusal
 from bankd.server.auth.tenants import narrow
 from tests.bankctl.commands.asking import asker, legs_of, state
@@ -211,7 +210,7 @@ def test_an_import_warns_that_an_opening_balance_comes_before_its_end(ask):
     assert "the ended credit of 'eve' can be spent" in ask("account import new.csv --dry-run").err
 
 
-def test_exports_of_an_earlier_program_keep_their_columns_and_are_continued(ask):
+def test_export_keeps_the_columns_that_it_began_with(ask):
     ask("export old.csv --until 2020-01-01 --wide")
     Path("old.csv").write_text(
         head := Path("old.csv")
@@ -219,13 +218,7 @@ def test_exports_of_an_earlier_program_keep_their_columns_and_are_continued(ask)
         .replace(",continues,spend_until,to_ceiling,at_most,left_over,beyond_hold,beyond,named_hold,never_expires", "")
     )
     assert head.endswith(",exceeded\n")
-    ask("export old.jsonl")
-    *lines, last = Path("old.jsonl").read_text().splitlines()
-    earlier = {key: value for key, value in json.loads(last).items() if key != "spend_until"}
-    assert len(earlier) < len(json.loads(last))
-    Path("old.jsonl").write_text("\n".join([*lines, json.dumps(earlier, separators=(",", ":")), ""]))
     ask("spend --prefix ann: shop 30")
-    assert "3 changes added" in ask("export old.jsonl").out
     assert "has no column for the continues, spend_until of some rows" in ask("export old.csv").err
     assert Path("old.csv").read_text().startswith(head)
 
@@ -236,15 +229,6 @@ def test_a_payment_without_an_answer_names_its_id(ask, server, command):
     server.script(*[Answer()] * 3, *[NeverAnswer(apply=True)] * 9)  # the currency, the last index, and the sources
     ran = ask(f"{command} --prefix ann: shop 30 --tx-id job --timeout {WAITED_OUT_S}s")
     assert (ran.exit, "with --tx-id job" in ran.err) == (Exit.OUTCOME_UNKNOWN, True)
-
-
-def test_a_cluster_of_version_9_opens_no_account_without_its_end(server, tmp_path):
-    ask = asker(server)
-    server.accepts = server.bank.version = SPENDING_SINCE - 1
-    (tmp_path / "new.csv").write_text("account,initial_balance,spend_until\neve,5.00,2020-01-01\n")
-    for line in (f"account import {tmp_path}/new.csv", "spend --from acct1 --from acct2 eve 1"):
-        assert "CLUSTER_VERSION_TOO_LOW" in ask(line).err
-    assert ask("balance eve").exit is Exit.NOT_FOUND
 
 
 @pytest.mark.parametrize(

@@ -17,7 +17,6 @@ from bankd.client.core import connection
 from bankd.client.core.client import ClientCore
 from bankd.client.drivers import sockets
 from bankd.client.drivers.poller import Poller, SelectPoller
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import BankError, Code, OutcomeUnknown, Refusal, Unavailable
 from tests.client.fake_server import (
     Answer,
@@ -72,7 +71,7 @@ def connect(tls, ca):
     for account in ("b", "ü"):
         bank.open_account(account, 0)
     with FakeServer(bank) as server, SyncBankClient(server.address, ca=ca) as client:
-        server.tls, server.reads = tls, CLUSTER_VERSION_NEWEST
+        server.tls = tls
         for _ in range(2):
             client.get_balance("a")
         yield client, server

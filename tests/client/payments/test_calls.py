@@ -66,10 +66,6 @@ class Searches(Transcript):
         """From now on the node says that the caller has these prefixes. It still hides no row."""
         self.prefixes = prefixes
 
-    def do_old_node(self):
-        """From now on the node knows no prefixes."""
-        self.prefixes = None
-
     def do_list(self, *words):
         arguments, token = self.arguments(words), ""
         while True:
@@ -101,7 +97,7 @@ class Searches(Transcript):
     async def run_call(self, run, node, call):
         read, response = decode_request(call.method, call.body), await run(node, call)
         if read.query == GetRows():
-            found = None if self.prefixes is None else attrs.evolve(response[0], read_prefixes=self.prefixes)
+            found = attrs.evolve(response[0], read_prefixes=self.prefixes)
             response = found, response[1]
         self.output.append(
             self.describe(read.query, response) + " (linearizable)" * isinstance(read.mode, Linearizable)

@@ -8,7 +8,7 @@ import pytest
 
 from bankd.client import NO_FLOOR, SyncBankClient, TransferRequest, legs
 from bankd.client.payments import reader
-from bankd.client.payments.cursor import Cursor, Stage
+from bankd.client.payments.cursor import Cursor, Stage, _checksum
 from bankd.client.payments.selection import Selection
 from bankd.errors import AccountNotFound, InvalidArgument
 from bankd.wire.methods import Method
@@ -214,6 +214,12 @@ def test_saved_page_token_keeps_its_meaning():
     assert Cursor.decode("p_0_9_0_0_3_0_1.a_74_caa87141", selection) == Cursor(
         Stage.SCAN, 9, rows_done=3, token="1.a", last_id="t"
     )
+
+
+def test_page_token_whose_reserved_number_is_not_0_is_refused():
+    selection, body = Selection.of(None, {}), "p_1_0_0_0_0_1__"
+    with pytest.raises(InvalidArgument, match="page token"):
+        Cursor.decode(f"{body}_{_checksum(body, selection)}", selection)
 
 
 def test_list_of_held_payments_refuses_an_invalid_condition_even_without_holds(bank):

@@ -1,4 +1,4 @@
-"""The requests behind a payment with a prefix: their time limit, their failures, and older clusters."""
+"""The requests behind a payment with a prefix: their time limit and their failures."""
 
 import anyio
 import pytest
@@ -6,7 +6,6 @@ import pytest
 from bankd import errors
 from bankd.client import Prefix, Stale, SyncBankClient
 from bankd.client.drivers.sync_driver import SyncDriver
-from bankd.core.versions import SPENDING_SINCE
 from bankd.errors import Code, Refusal
 from bankd.wire.methods import Method
 from tests.client.every_client import async_client, every_client
@@ -19,7 +18,6 @@ DENIED = Refuse(Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", "no"))
 @pytest.fixture
 def server():
     with FakeServer() as server:
-        server.reads = SPENDING_SINCE
         for account, balance in {"ann:a": 10, "ann:b": 20, "shop": 0}.items():
             server.bank.open_account(account, balance)
         yield server

@@ -7,7 +7,6 @@ from urllib.request import Request, urlopen
 import grpc
 import pytest
 
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Code, Refusal
 from bankd.pb import ledger_pb2
 from tests.server.gateway.harness.calls import DEADLINE_S
@@ -38,7 +37,6 @@ PATH = "/bank.v1.LedgerService/"
 
 @pytest.fixture
 def gateway(node):
-    node.reads = node.bank.version = CLUSTER_VERSION_NEWEST
     with GatewayThread((node.address,)) as gateway:
         yield gateway
 

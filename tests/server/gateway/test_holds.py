@@ -1,4 +1,4 @@
-"""Holds and velocity limits through gRPC: cluster versions, expiry, and what a gateway sends to which node.
+"""Holds and velocity limits through gRPC: expiry, and extensions.
 
 tests/contract/contract_cases.py has each outcome, and the rights.
 """
@@ -9,25 +9,16 @@ from threading import Event
 import grpc
 import pytest
 
-from bankd.core.versions import HOLDS_SINCE
 from bankd.pb import bank_pb2
 from tests.client.fake_server import Hold
-from tests.server.gateway.harness.calls import DEADLINE_S, Bank, refused
+from tests.server.gateway.harness.calls import DEADLINE_S, Bank
 from tests.server.gateway.harness.node_thread import NodeThread
 from tests.server.gateway.harness.process import free_address
 from tests.server.gateway.harness.threaded import GatewayThread
 from tests.server.gateway.helpers import PATH, ask
 from tests.server.gateway.helpers import channel as channel
 from tests.server.gateway.helpers import gateway as gateway
-from tests.server.node.grpc.bundles import LIMITED, OUT_A_DAY, move, outcome, outcomes, pay, step, submit
-
-NEW_LEGS = {
-    "hold": step("hold", amount=30),
-    "capture": step("capture", hold="hold", amount=10, keep_open=True),
-    "release": step("release", hold="hold", rest=True),
-    "open": {"open": {"account": "new", "velocity": {"limits": [OUT_A_DAY]}}},
-    "update": {"update": {"account": "new", "velocity": {}}},
-}
+from tests.server.node.grpc.bundles import LIMITED, outcome, pay, step
 
 
 @pytest.fixture
@@ -45,38 +36,6 @@ def open_doors(stack, node):
     """Return a client of the node's own port, and one of a gateway."""
     gateway = stack.enter_context(GatewayThread((node.address,)))
     return [Bank(stack.enter_context(grpc.insecure_channel(one))) for one in (node.grpc_address, gateway.address)]
-
-
-@pytest.mark.slow
-def test_new_legs_need_cluster_version_8_and_keep_their_ids_until_then(real_node):  # K19
-    real_node.start(cluster_version_max=HOLDS_SINCE - 1)
-    with grpc.insecure_channel(real_node.grpc_address) as channel:
-        old = Bank(channel)
-        old.create("a", 100)
-        old.create("b")
-    real_node.stop()
-    real_node.start()
-    with ExitStack() as stack:
-        doors = open_doors(stack, real_node)
-        for bank in doors:
-            for tx_id, leg in NEW_LEGS.items():
-                refusal = refused(lambda bank=bank, tx_id=tx_id, leg=leg: send(bank, tx_id, move(), leg))
-                assert (refusal.code, refusal.reason) == (
-                    grpc.StatusCode.FAILED_PRECONDITION,
-                    "CLUSTER_VERSION_TOO_LOW",
-                )
-                assert refusal.metadata == {
-                    "field": "velocity" if tx_id in ("open", "update") else tx_id,
-                    "version": "8",
-                }
-            assert not ask(bank, "ListHolds").holds
-            assert refused(lambda bank=bank: ask(bank, "GetHold", hold="hold")).reason == "HOLD_NOT_FOUND"
-        with real_node.client() as client:
-            client.cluster.upgrade()
-        for bank, repeated in zip(doors, (False, True), strict=True):
-            done = [send(bank, tx_id, leg) for tx_id, leg in NEW_LEGS.items()]
-            assert {(one.status, one.repeated) for one in done} == {(bank_pb2.COMMITTED_OK, repeated)}
-            assert bank.balance("a").available == 90
 
 
 @pytest.mark.slow
@@ -114,14 +73,9 @@ def test_transfers_that_a_gateway_gathers_each_get_their_own_limit(node, gateway
     assert len(node.requests) <= 3
 
 
-def test_gateway_gathers_no_new_leg_with_the_calls_that_an_older_cluster_can_do(node, gateway, channel):
-    node.accepts = HOLDS_SINCE - 1
-    node.script(Hold(release := Event()), Hold(release))
-    call, futures = channel.unary_unary(PATH + "SubmitTransactions"), []
-    for number, leg in enumerate([move(), move(), move(), NEW_LEGS["hold"], move()]):
-        futures.append(call.future(submit(f"t{number}", leg), timeout=DEADLINE_S))
-        gateway.wait_calls(1 + number)
-    release.set()
-    assert refused(futures.pop(3).result).reason == "CLUSTER_VERSION_TOO_LOW"
-    assert [outcomes(future.result()).outcomes[0].status for future in futures] == [bank_pb2.COMMITTED_OK] * 4
-    assert len(node.requests) <= 4
+def test_extensions_are_sent_although_the_request_does_not_ask_for_them(node, channel):  # K64
+    bank = Bank(channel)
+    send(bank, "hold", step("hold", amount=30))
+    assert send(bank, "more", step("extend", hold="hold", amount=1)).status == bank_pb2.COMMITTED_OK
+    assert [row.kind for row in ask(bank, "GetHold", hold="hold").rows] == ["hold", "extend"]
+    assert [row.kind for row in ask(bank, "GetTransaction", tx_id="more").rows] == ["extend"]

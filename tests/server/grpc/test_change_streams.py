@@ -67,6 +67,16 @@ def test_a_watch_that_asks_for_suffixes_has_them_on_every_page(bank, name):
     assert all(page.position[-15:].isalpha() for page in pages)
 
 
+def test_a_watch_goes_on_after_a_position_whose_suffix_came_in_its_own_field(bank, name):
+    bank.create(name, 100)
+    after, suffix = bank.changes(with_suffix=True).position.split("-")
+    watch = bank.watch(after=after, after_suffix=suffix, with_suffix=True)
+    next(watch)
+    bank.create(f"{name}-2")
+    assert names(next(watch)) == [f"{name}-2"]
+    watch.cancel()
+
+
 @pytest.mark.parametrize(
     ("request_fields", "code", "reason"),
     [

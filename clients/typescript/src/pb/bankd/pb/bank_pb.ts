@@ -252,7 +252,7 @@ export type GetBalanceResponse = Message<"bank.v1.GetBalanceResponse"> & {
   floor: bigint;
 
   /**
-   * balance - held - floor, at least 0; absent: it has no floor, or the node is older than holds
+   * balance - held - floor, at least 0; absent: it has no floor
    *
    * @generated from field: optional int64 available = 9;
    */
@@ -885,6 +885,8 @@ export enum ReadMode {
   LINEARIZABLE = 0,
 
   /**
+   * the same as LINEARIZABLE
+   *
    * @generated from enum value: LEASE = 1;
    */
   LEASE = 1,

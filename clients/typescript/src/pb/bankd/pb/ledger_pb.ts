@@ -1117,8 +1117,7 @@ export type GetTransactionRequest = Message<"bank.v1.GetTransactionRequest"> & {
   read?: ReadOptions;
 
   /**
-   * Also send legs of the kind "extend", which older clients cannot read. Without it they are left out, and a transaction
-   * that has no other leg is FAILED_PRECONDITION, with the reason EXTENSIONS_NOT_REQUESTED.
+   * deprecated: a node ignores it. A node of 0.12.0 sends legs of the kind "extend" only if it is set
    *
    * @generated from field: bool with_extensions = 3;
    */
@@ -1285,7 +1284,7 @@ export type GetHoldRequest = Message<"bank.v1.GetHoldRequest"> & {
   read?: ReadOptions;
 
   /**
-   * also send its rows of the kind "extend", which older clients cannot read
+   * deprecated, as in GetTransactionRequest
    *
    * @generated from field: bool with_extensions = 3;
    */
@@ -1718,8 +1717,8 @@ export type BalanceSum = Message<"bank.v1.BalanceSum"> & {
   positive: string;
 
   /**
-   * What the accounts can pay, so without held money and ended credit. Empty with at_index, at_ns or system, if an
-   * account has no floor, and from an older node.
+   * What the accounts can pay, so without held money and ended credit. Empty with at_index, at_ns or system, and if an
+   * account has no floor.
    *
    * @generated from field: string available = 7;
    */
@@ -1937,7 +1936,7 @@ export type GetTurnoverResponse = Message<"bank.v1.GetTurnoverResponse"> & {
 
   /**
    * The first 10 accounts that the prefix selects whose payments are dated before `until`, although the account got its opening
-   * balance after that. The figures lack these opening balances. Nodes up to 0.8.0 leave it empty.
+   * balance after that. The figures lack these opening balances.
    *
    * @generated from field: repeated string late_openings = 8;
    */
@@ -2013,7 +2012,7 @@ export type TurnoverLine = Message<"bank.v1.TurnoverLine"> & {
   changes: string[];
 
   /**
-   * Of a group: its oldest account whose opening balance counts, and whose closing balance is above 0. Nodes up to 0.8.0 leave it empty.
+   * Of a group: its oldest account whose opening balance counts, and whose closing balance is above 0.
    *
    * @generated from field: string funded_account = 10;
    */
@@ -2382,8 +2381,7 @@ export const GetAccountResponseSchema: GenMessage<GetAccountResponse> = /*@__PUR
   messageDesc(file_bankd_pb_ledger, 46);
 
 /**
- * For a list of one moment, ask for the first page without at_index, and for all others with the index of the first. An older node ignores
- * at_index: the index of its answer shows whether the page is of that moment.
+ * For a list of one moment, ask for the first page without at_index, and for all others with the index of the first.
  *
  * For a trial balance, set `system` and `at_ns`, and repeat both on all pages. SumBalances with the same fields gives the sums, which are 0.
  *
@@ -2448,7 +2446,7 @@ export type ListAccountsRequest = Message<"bank.v1.ListAccountsRequest"> & {
 
   /**
    * Only accounts that are not closed now, and whose spend_until is now this time or an earlier one. It is in nanoseconds
-   * since 1970 UTC, from 1971 on; 0: no such condition. An older node ignores it, so check this field in each response.
+   * since 1970 UTC, from 1971 on; 0: no such condition.
    *
    * @generated from field: fixed64 expires_before_ns = 9;
    */
@@ -2515,14 +2513,14 @@ export type ListAccountsResponse = Message<"bank.v1.ListAccountsResponse"> & {
   provisional: boolean;
 
   /**
-   * Copied from the request. If it is 0, an older node has ignored it, and these are the current balances.
+   * copied from the request
    *
    * @generated from field: fixed64 at_ns = 8;
    */
   atNs: bigint;
 
   /**
-   * Copied from the request. If it is 0, an older node has ignored it, and the answer also has the other accounts.
+   * copied from the request
    *
    * @generated from field: fixed64 expires_before_ns = 9;
    */
@@ -2619,7 +2617,7 @@ export type ListTransfersRequest = Message<"bank.v1.ListTransfersRequest"> & {
   withSuffix: boolean;
 
   /**
-   * as after_suffix in ListChangesRequest
+   * deprecated, as after_suffix in ListChangesRequest
    *
    * @generated from field: string page_token_suffix = 12;
    */
@@ -2661,8 +2659,6 @@ export type ListTransfersRequest = Message<"bank.v1.ListTransfersRequest"> & {
   caller: string;
 
   /**
-   * An older node or gateway ignores the fields from here on. If you set one, check `searched` in the response.
-   *
    * only rows whose transaction has all of these labels
    *
    * @generated from field: map<string, string> labels = 18;
@@ -2691,7 +2687,7 @@ export type ListTransfersRequest = Message<"bank.v1.ListTransfersRequest"> & {
   prefix: string;
 
   /**
-   * allows `packed_rows` in the response. A node up to 0.5.0 ignores it
+   * allows `packed_rows` in the response
    *
    * @generated from field: bool with_packed_rows = 22;
    */
@@ -2760,16 +2756,14 @@ export type ListTransfersResponse = Message<"bank.v1.ListTransfersResponse"> & {
   balance?: bigint;
 
   /**
-   * The request had labels, amount_min, amount_max or prefix, and they were applied. If it had one and this is false, the node is too
-   * old, and the page has the wrong rows.
+   * The request had labels, amount_min, amount_max or prefix, and they were applied.
    *
    * @generated from field: bool searched = 6;
    */
   searched: boolean;
 
   /**
-   * A search that must scan has reached its bound, so this page is short or empty although it is not the last. A node up to 0.4.0
-   * never sets this, and may end any page early.
+   * A search that must scan has reached its bound, so this page is short or empty although it is not the last.
    *
    * @generated from field: bool stopped_early = 7;
    */
@@ -2784,7 +2778,7 @@ export type ListTransfersResponse = Message<"bank.v1.ListTransfersResponse"> & {
   packedRows: Uint8Array;
 
   /**
-   * Only for a request with `totals` or `only_refunded`: for each row, the token of a page that begins with it. A node up to 0.9.0 sends none.
+   * Only for a request with `totals` or `only_refunded`: for each row, the token of a page that begins with it.
    *
    * @generated from field: repeated string row_tokens = 9;
    */
@@ -3175,9 +3169,7 @@ export const TransferSchema: GenMessage<Transfer> = /*@__PURE__*/
  * every node.
  *
  * Set with_suffix. Each position then ends with a hyphen and 15 letters, as in "4182_3-kqzmxwimfhjqtrb": no parser
- * takes it for a number, and another bank refuses it (POSITION_UNKNOWN). Older nodes add no suffix, and refuse an
- * `after` that has one. While there may be such nodes, send the part before the hyphen in `after`, and the letters in
- * after_suffix, which they ignore.
+ * takes it for a number, and another bank refuses it (POSITION_UNKNOWN).
  *
  * @generated from message bank.v1.ListChangesRequest
  */
@@ -3223,7 +3215,7 @@ export type ListChangesRequest = Message<"bank.v1.ListChangesRequest"> & {
   withSuffix: boolean;
 
   /**
-   * the letters of the suffix of `after`, if they are not in `after` itself
+   * deprecated: the letters of the suffix, if they are not in `after` itself. Send the whole position in `after`
    *
    * @generated from field: string after_suffix = 7;
    */
@@ -3237,7 +3229,7 @@ export type ListChangesRequest = Message<"bank.v1.ListChangesRequest"> & {
   kinds: string[];
 
   /**
-   * allows `packed_rows` in the response. A node up to 0.9.0 ignores it
+   * allows `packed_rows` in the response
    *
    * @generated from field: bool with_packed_rows = 9;
    */
