@@ -181,10 +181,8 @@ def encode_configuration(configuration: Configuration, addresses: Mapping[NodeId
     ).SerializeToString()
 
 
-def decode_configuration(body: bytes, *, has_version: bool = True) -> tuple[Configuration, dict[NodeId, str]]:
+def decode_configuration(body: bytes) -> tuple[Configuration, dict[NodeId, str]]:
     """Read the body of a CONFIG entry.
-
-    `has_version` is False for a release that reads only version 1, and does not know the field.
 
     Raises ProtocolError: the body is not a configuration, has no voter, or has a member without an id.
     """
@@ -198,12 +196,11 @@ def decode_configuration(body: bytes, *, has_version: bool = True) -> tuple[Conf
 
     with_directory_id = (one for one in (*members, *message.former) if one.incarnation)
     directory_ids = frozenset((NodeId(one.node_id), DirectoryId(one.incarnation)) for one in with_directory_id)
-    written_version = message.version if has_version else 0
     configuration = Configuration(
         voters=ids(message.voters),
         voters_outgoing=ids(message.voters_outgoing),
         learners=ids(message.learners),
         directory_ids=directory_ids,
-        version=written_version or CLUSTER_VERSION_FIRST,
+        version=message.version or CLUSTER_VERSION_FIRST,
     )
     return configuration, {NodeId(member.node_id): member.address for member in members}

@@ -1,6 +1,5 @@
 """The bodies of log entries: what clients encoded is what apply reads, and reading is total (K14)."""
 
-import attrs
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -137,13 +136,6 @@ def test_configuration_comes_back_as_it_was(configuration):
     members = configuration.voters | configuration.voters_outgoing | configuration.learners
     addresses = {name: f"{name}:7401" for name in members}
     assert decode_configuration(encode_configuration(configuration, addresses)) == (configuration, addresses)
-
-
-@pytest.mark.slow
-@given(configurations)
-def test_old_program_reads_a_configuration_without_its_version(configuration):
-    read, _ = decode_configuration(encode_configuration(configuration, {}), has_version=False)
-    assert read == attrs.evolve(configuration, version=1)
 
 
 def test_configuration_has_one_encoding():

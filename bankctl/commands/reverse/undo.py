@@ -189,7 +189,7 @@ def _warning_of_batches(plan: UndoPlan) -> str | None:
     runs = Counter(file.run for file in files)
     shares = []
     for file in files[:NAMED_MAX]:
-        # Two files share a name if both were sent with the same --batch-id, or with different id prefixes.
+        # Two files may share a name, for example if they were sent with different id prefixes.
         name = file.run if file.run and runs[file.run] == 1 else file.stem
         times = times_by_file[file]
         shares.append(f"{len(times):,} in {name} from {to_the_millisecond(times[0])}")
