@@ -22,7 +22,7 @@ from bankd.storage.replica.start import Admission
 from tests.bankctl.harness import bankctl
 from tests.embedded.helpers import balances, config_of, free_address, host_of, share, start
 from tests.embedded.waiting import ONE_ATTEMPT_S, time_runs_out, time_runs_out_on, wait_until
-from tests.project.compatibility.program import COMMIT_0_2_0, unpack
+from tests.project.compatibility.program import release_0_12_0 as release_0_12_0
 from tests.project.portability.systems import python
 from tests.requirements import needs_root
 
@@ -185,10 +185,26 @@ def test_host_with_no_protocol_in_common_is_named(folder):
         wait_until(lambda: bank.try_transfer("ann", "bob", 1, tx_id="once").error is None)
 
 
+WITHOUT_BACKUP_WAIT = """
+import bankd
+bankd.__version__ = "0.11.0"
+from bankd.server.node.replica_driver.backup_mode import BackupMode
+BackupMode.keep_on_for = lambda mode, sender: None
+"""
+
+
+@pytest.mark.tools
+def test_host_that_ignores_backup_wait_gives_no_answer_to_a_process_that_waits(folder, tmp_path, monkeypatch):
+    monkeypatch.setattr("bankd.embedded.backup.OPEN_S", 0.2)
+    with hosted(folder, WITHOUT_BACKUP_WAIT), pytest.raises(BankError, match=r"bankd 0\.11\.0") as raised:
+        share(folder, backup=tmp_path / "archive", backup_wait=True)
+    assert raised.value.reason == "PROGRAM_TOO_OLD"
+
+
 @pytest.mark.nightly
 @pytest.mark.tools
-def test_release_that_cannot_share_and_a_host_keep_each_other_out(tmp_path):
-    release, folder = unpack(tmp_path / "release", COMMIT_0_2_0), tmp_path / "bank"
+def test_release_that_does_not_share_and_a_host_keep_each_other_out(tmp_path, release_0_12_0):
+    release, folder = release_0_12_0, tmp_path / "bank"
     assert release.run("-c", RELEASE_CREATES, folder).stderr == ""
     with share(folder) as host, share(folder) as guest:
         guest.transfer("ann", "bob", 1, tx_id="before")
@@ -196,7 +212,7 @@ def test_release_that_cannot_share_and_a_host_keep_each_other_out(tmp_path):
             assert f"pid {os.getpid()}" in old.stdout.readline()
             host.close()
             print(file=old.stdin, flush=True)
-            assert old.stdout.readline() == "0.2.0 has paid\n"
+            assert old.stdout.readline() == "0.12.0 has paid\n"
             with pytest.raises(DataDirLocked, match=f"pid {old.pid}, "):
                 share(folder, timeout_s=ONE_ATTEMPT_S)
             with time_runs_out_on(guest, "is in use"), pytest.raises(Unavailable, match=f"pid {old.pid}, "):

@@ -12,7 +12,7 @@ from bankd.storage.archive.location import open_catalog
 from bankd.storage.archive.timelines import Target
 from tests.bankctl.harness import bankctl
 from tests.faults.processes.harness.clusters import N1, N2, N3, SETTINGS, make_leader, wait_other_leader
-from tests.project.compatibility.program import release_0_3_0 as release_0_3_0
+from tests.project.compatibility.program import release_0_12_0 as release_0_12_0
 from tests.shipper.harness import open_accounts, pay, paying, shipping, wait_shipped
 from tests.waiting import GIVE_UP_S, wait_for_line, wait_until
 
@@ -85,7 +85,7 @@ def test_one_timeline_outlasts_faults_of_the_store_of_two_shippers_and_of_leader
 
 
 @pytest.mark.nightly
-def test_shipping_begins_with_the_first_upgraded_node_and_outlasts_the_upgrade(tmp_path, in_folder, release_0_3_0):
+def test_shipping_outlasts_an_upgrade(tmp_path, in_folder, release_0_12_0):
     def upgrade(name):
         node = cluster.nodes[name]
         assert node.terminate() == Exit.OK
@@ -95,7 +95,7 @@ def test_shipping_begins_with_the_first_upgraded_node_and_outlasts_the_upgrade(t
 
     with LocalCluster(tmp_path, settings=SETTINGS) as cluster, cluster.client(timeout_s=GIVE_UP_S) as bank:
         for node in cluster.nodes.values():
-            node.prefix = release_0_3_0.prefix
+            node.prefix = release_0_12_0.prefix
         cluster.start()
         open_accounts(bank)
         make_leader(bank, N1)

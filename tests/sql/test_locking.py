@@ -16,7 +16,8 @@ from bankd.sql import Pending, calls
 from bankd.sql.core import database, locking
 from bankd.sql.core.database import Database
 from bankd.sql.core.locking import KeyLock
-from tests.project.compatibility.program import TODAY, release_0_7_0  # noqa: F401
+from tests.project.compatibility.program import TODAY
+from tests.project.compatibility.program import release_0_12_0 as release_0_12_0
 from tests.sql import apps
 from tests.sql.apps import WAIT_S, balances_of, on, once
 
@@ -193,11 +194,11 @@ def deliver(session, tx, data):
 
 def buy(new):
     with outbox.begin("sword") as session, Session() as other:
-        owner = (session if name == "old" else other).scalar(OWNER)  # In 0.7.0, only its own session is right.
+        owner = other.scalar(OWNER)
         outbox.add(session, [legs.open(new), legs.transfer("ann", owner, 1)], tx_id=new, then="deliver")
     outbox.send(new)
 
-print(hasattr(sys.modules["bankd.sql.core"], "locking"), flush=True)
+print("ready", flush=True)
 input()
 with bank, ThreadPoolExecutor(4) as threads:
     list(threads.map(buy, [f"{name}{number}" for number in range(40)]))
@@ -206,17 +207,17 @@ with bank, ThreadPoolExecutor(4) as threads:
 
 @pytest.mark.nightly
 @on("blocking-psycopg")
-def test_buyers_beside_a_process_of_release_0_7_0_each_pay_the_present_owner(app, site, tmp_path, release_0_7_0):  # noqa: F811
+def test_buyers_beside_a_process_of_release_0_12_0_each_pay_the_present_owner(app, site, tmp_path, release_0_12_0):
     app.query("INSERT INTO notes VALUES ('bob')")
     app.query("INSERT INTO bankd_keys VALUES ('sword', -5)")
     url, pipes = app.url.render_as_string(hide_password=False), {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
     with ExitStack() as stack:
         buyers = []
-        for name, program in {"old": release_0_7_0, "new": TODAY}.items():
+        for name, program in {"old": release_0_12_0, "new": TODAY}.items():
             command = [*program.prefix, sys.executable, "-c", BUYERS, name, url, tmp_path / "bank0"]
             buyers.append(stack.enter_context(subprocess.Popen(command, text=True, **pipes)))
             stack.callback(buyers[-1].kill)
-        assert [buyer.stdout.readline() for buyer in buyers] == ["False\n", "True\n"]
+        assert [buyer.stdout.readline() for buyer in buyers] == ["ready\n"] * 2
         for buyer in buyers:
             print(file=buyer.stdin, flush=True)
         assert [buyer.wait(300) for buyer in buyers] == [0, 0]

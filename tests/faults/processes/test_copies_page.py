@@ -1,4 +1,4 @@
-"""docs/operate/copies.md is played by real nodes, also with release 0.5.0 on either side of a copy."""
+"""docs/operate/copies.md is played by real nodes, also with release 0.12.0 as the original of a copy."""
 
 import shutil
 import signal
@@ -12,8 +12,7 @@ from tests import ROOT
 from tests.bankctl.harness import bankctl
 from tests.faults.processes.harness.pages import fits, outputs, section_of, typed
 from tests.project.compatibility.program import TODAY
-from tests.project.compatibility.program import release_0_5_0 as release_0_5_0
-from tests.waiting import wait_for_line
+from tests.project.compatibility.program import release_0_12_0 as release_0_12_0
 
 PAGE = (ROOT / "docs/operate/copies.md").read_text()
 
@@ -21,10 +20,10 @@ pytestmark = [pytest.mark.processes, pytest.mark.tools]
 
 
 @pytest.fixture(scope="module")
-def production(tmp_path_factory, release_0_5_0):
-    """A cluster in the middle of an upgrade: n1 runs this program, and n2 runs release 0.5.0."""
+def production(tmp_path_factory, release_0_12_0):
+    """A cluster in the middle of an upgrade: n1 runs this program, and n2 runs release 0.12.0."""
     with LocalCluster(tmp_path_factory.mktemp("production"), nodes=2, name="main") as cluster:
-        cluster.nodes["n2"].prefix = release_0_5_0.prefix
+        cluster.nodes["n2"].prefix = release_0_12_0.prefix
         cluster.start()
         with cluster.client(timeout_s=60) as bank:
             bank.create_account("alice", initial_balance=100_00)
@@ -68,13 +67,3 @@ def test_copy_exits_as_the_page_shows(production, tmp_path, keeps_addresses):
     [shown] = outputs(PAGE, "bankd serve n2.toml")
     assert fits(shown.strip().replace("10.0.0.2:7401", production.addresses["n2"]), copy.log_tail(1))
     assert (tmp_path / "n2/COPY").is_file()
-
-
-def test_copy_that_runs_an_old_release_is_refused_by_its_peers(production, tmp_path, release_0_5_0):
-    with LocalCluster(tmp_path, nodes=2, name="main") as staging:
-        copy = copy_node(production, staging, "n2")
-        copy.prefix = release_0_5_0.prefix
-        copy.start()
-        wait_for_line(copy, f"another process runs as node 'n2' at {production.addresses['n2']}")
-        with production.client() as bank:
-            assert bank.get_balance("alice").balance == 100_00

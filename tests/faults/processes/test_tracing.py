@@ -1,4 +1,4 @@
-"""Real processes that trace, or do not, in the released version or this one."""
+"""Real processes that trace, or do not, in release 0.12.0 or this one."""
 
 import re
 import subprocess
@@ -10,7 +10,7 @@ from opentelemetry.trace import format_trace_id
 from bankd.local import LocalCluster
 from tests import ROOT
 from tests.faults.processes.harness.clusters import N1, SETTINGS
-from tests.project.compatibility.program import release_0_1_0 as release_0_1_0
+from tests.project.compatibility.program import release_0_12_0 as release_0_12_0
 from tests.waiting import whole_log
 from tests.wire.tracing.collector import collecting
 from tests.wire.tracing.recorded import spans as spans
@@ -51,23 +51,23 @@ with SyncBankClient(sys.argv[1]) as bank:
 
 @pytest.fixture
 def cluster(tmp_path, monkeypatch):
-    """One node that writes its spans to its log, if its version can."""
+    """One node that writes its spans to its log."""
     monkeypatch.setenv("OTEL_TRACES_EXPORTER", "console")
     with LocalCluster(tmp_path / "cluster", nodes=1, settings=SETTINGS) as cluster:
         yield cluster
 
 
-def test_released_client_pays_through_a_node_that_traces(cluster, release_0_1_0):
+def test_released_client_pays_through_a_node_that_traces(cluster, release_0_12_0):
     cluster.start()
-    done = release_0_1_0.run("-c", PAY, cluster.endpoints[0])
+    done = release_0_12_0.run("-c", PAY, cluster.endpoints[0])
     assert (done.stdout, done.stderr) == ("1\n", "")
 
 
 @pytest.mark.parametrize("node_is_released", [True, False])
-def test_client_that_traces_pays_through_a_node_of_either_version(spans, cluster, release_0_1_0, node_is_released):
+def test_client_that_traces_pays_through_a_node_of_either_version(spans, cluster, release_0_12_0, node_is_released):
     node = cluster.nodes[N1]
     if node_is_released:
-        node.prefix = release_0_1_0.prefix
+        node.prefix = release_0_12_0.prefix
     cluster.start()
     with spans.tracer.start_as_current_span("rent") as rent, cluster.client() as client:
         client.create_account("a", initial_balance=10)
@@ -76,7 +76,7 @@ def test_client_that_traces_pays_through_a_node_of_either_version(spans, cluster
     assert len(spans.below(spans.named("rent"))) == 3
     assert node.terminate() == 0
     in_trace = format_trace_id(rent.get_span_context().trace_id)
-    assert (in_trace in whole_log(node)) is not node_is_released
+    assert in_trace in whole_log(node)
 
 
 def test_payment_gives_the_trace_of_the_page(tmp_path, monkeypatch):

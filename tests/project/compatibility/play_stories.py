@@ -1,4 +1,4 @@
-"""Play the stories of stories.py with any release from 0.8.0 on. It reads JSON on stdin, and prints the results."""
+"""Play the stories of stories.py with this version or a release. It reads JSON on stdin, and prints the results."""
 
 import json
 import sys
@@ -76,7 +76,7 @@ def play(bank, story):
     bank.submit([legs.open(story["prefix"] + name, floor=NO_FLOOR) for name in ["bank", *story["accounts"]]])
     try:
         return {"batch": batch, "reconcile": reconcile, "order": order}[story["kind"]](bank, story, story["prefix"])
-    except (errors.BankError, TypeError) as error:  # An older release may lack an argument.
+    except errors.BankError as error:
         return repr(error)
 
 

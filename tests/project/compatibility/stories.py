@@ -20,8 +20,6 @@ MEMOS = ["Rent", "Müller & Söhne", "dues, November", 'the "Blue Door"', "INV-2
 class Story:
     given: dict  # what play_stories.py gets
     right: object
-    exception: str = ""  # a key of EXCEPTIONS in test_same_results.py, if one may apply
-    answer: tuple = ()  # the flags that make the story right in spite of that exception
 
 
 def draw(seed, count):
@@ -72,8 +70,7 @@ def payment_file(chance, prefix):
     flags = ["--column", f"{heading}=amount", *["--ignore", "Gross"] * ("Gross" in names)]
     total, has_total = ("--expect-total", money(sum(cents), "plain")), chance.random() < 0.5
     given = {"kind": "batch", "prefix": prefix, "accounts": payees, "flags": [*flags, *total * has_total]}
-    is_suspect = style == "short" and names[:1] in (["Gross"], ["reference"]) and not has_total
-    return Story(given | saved(chance, rows, separator), right, "unquoted comma" * is_suspect, total)
+    return Story(given | saved(chance, rows, separator), right)
 
 
 def export(chance, prefix):
@@ -108,8 +105,7 @@ def export(chance, prefix):
         rows.append(["2025-11-30", "", last, *cells(sum(moved.values())), ""])
         right |= {"": sum(moved.values())} if last.startswith("Card") else {}
     given = {"kind": "reconcile", "prefix": prefix, "accounts": ["club"], "booked": booked, "flags": []}
-    answer = ("--minus", "debit=ordinary" if debit_sign < 0 else "debit=correction")
-    return Story(given | saved(chance, rows, separator), right, "sign by the ledger" * bool(returned), answer)
+    return Story(given | saved(chance, rows, separator), right)
 
 
 def order(chance, prefix):

@@ -101,20 +101,40 @@ print(json.dumps([items, [*[page.next_page_token for page in pages], changes.pos
 """
 
 
-def test_each_release_continues_the_page_tokens_and_positions_of_the_other(release_0_12_0, tmp_path):
-    def call(program, code, **options):
-        connect = "import json, sys, bankd\nbank = bankd.SyncBankClient(sys.argv[1], timeout_s=60)"
-        return program.output("-c", f"{connect}{code}bank.close()", *cluster.endpoints, **options)
+def call(program, cluster, code, **options):
+    """Run code that uses `bank`, and return what it has printed."""
+    connect = "import json, sys, bankd\nbank = bankd.SyncBankClient(sys.argv[1], timeout_s=60)"
+    return program.output("-c", f"{connect}{code}bank.close()", *cluster.endpoints, **options)
 
+
+def test_each_release_continues_the_page_tokens_and_positions_of_the_other(release_0_12_0, tmp_path):
     with one_node(tmp_path, TODAY) as cluster:
-        call(release_0_12_0, FILL)
+        call(release_0_12_0, cluster, FILL)
         tokens, rows = ["", "", "", "", "0"], []
         for program in release_0_12_0, TODAY, release_0_12_0:
-            items, tokens = json.loads(call(program, NEXT_PAGES, input=json.dumps(tokens)))
+            items, tokens = json.loads(call(program, cluster, NEXT_PAGES, input=json.dumps(tokens)))
             rows.append(items)
         with cluster.client() as bank:
             positions = [change.position for change in bank.list_changes("ann", after=0).changes]
     assert rows == [[f"shop{n}", f"held{n}", f"paid{n}", f"paid{3 - n}", positions[n]] for n in range(3)]
+
+
+FORGET_THE_CURRENCY = """
+bank.add_currency("JPY", exponent=0)
+bank.submit([bankd.legs.open(name, currency="JPY", floor=-99) for name in ("ann", "bob")])
+try:
+    bank.transfer("ann", "bob", 5, tx_id="yen")
+except bankd.errors.BankError as error:
+    print(error.reason, bank.get_balance("bob").balance)
+print(bank.transfer_many([bankd.TransferRequest("ann", "bob", 5, "yen", currency="JPY")])[0].ok)
+"""
+
+
+@pytest.mark.parametrize("old", ["client", "node"])
+def test_transfer_without_its_currency_is_refused_and_only_a_new_node_keeps_its_id_free(release_0_12_0, tmp_path, old):
+    client, node = (release_0_12_0, TODAY) if old == "client" else (TODAY, release_0_12_0)
+    with one_node(tmp_path, node) as cluster:
+        assert call(client, cluster, FORGET_THE_CURRENCY).split() == ["CURRENCY_MISMATCH", "0", str(node is TODAY)]
 
 
 # Node.js

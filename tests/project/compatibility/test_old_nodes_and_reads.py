@@ -1,4 +1,4 @@
-"""A node of 0.9.0 or 0.10.0 and one of today give the same results, and continue the lists of each other."""
+"""A node of 0.12.0 and one of today give the same results, and continue the lists of each other."""
 
 from datetime import date, timedelta
 from itertools import cycle, zip_longest
@@ -12,7 +12,7 @@ from bankd.local import LocalCluster
 from bankd.server.auth.callers import TOKEN_BYTES, hash_token, make_token
 from bankd.types import LegKind
 from tests.client.payments.busy_bank import draw_searches, pages, write_history
-from tests.project.compatibility.program import COMMIT_0_9_0, COMMIT_0_10_0, unpack
+from tests.project.compatibility.program import release_0_12_0 as release_0_12_0
 
 pytestmark = [pytest.mark.processes, pytest.mark.tools]
 
@@ -26,22 +26,15 @@ def reports(bank, index):
     ]
 
 
-@pytest.mark.parametrize(
-    ("commit", "seed"),
-    [
-        pytest.param(COMMIT_0_9_0, 0, id="0.9.0-0"),
-        *[pytest.param(COMMIT_0_9_0, seed, id=f"0.9.0-{seed}", marks=pytest.mark.nightly) for seed in (1, 2, 3)],
-        pytest.param(COMMIT_0_10_0, 0, id="0.10.0-0", marks=pytest.mark.nightly),
-    ],
-)
-def test_old_and_new_nodes_give_the_same_results(tmp_path, commit, seed, monkeypatch):
+@pytest.mark.parametrize("seed", range(4))
+def test_old_and_new_nodes_give_the_same_results(tmp_path, release_0_12_0, seed, monkeypatch):
     monkeypatch.setattr(row_source, "SIFTED_PAGE_MIN", 0)
     random, token, tokens = Random(seed), make_token(bytes(range(TOKEN_BYTES))), tmp_path / "tokens.toml"
     tokens.write_text(f'[a]\nrole = "reader"\nread_prefixes = ["a:"]\ntoken = "{hash_token(token)}"\n')
     tokens.chmod(0o600)
     settings = {"auth": f'tokens = "{tokens}"\nrequired = false', "storage": 'min_free = "0B"'}
     with LocalCluster(tmp_path / "cluster", nodes=2, settings=settings) as cluster:
-        cluster.nodes["n1"].prefix = unpack(tmp_path / "old", commit).prefix
+        cluster.nodes["n1"].prefix = release_0_12_0.prefix
         cluster.start()
         with (
             cluster.client(timeout_s=60) as bank,

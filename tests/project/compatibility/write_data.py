@@ -1,8 +1,9 @@
 """Write a small set of data, in the formats of one cluster version, for all later programs to open.
 
-    python -m tests.project.compatibility.write_data 1        with version 0.1.0, in data/version-1.*
-    python -m tests.project.compatibility.write_data 3        begun with 0.1.0, upgraded, and continued with this
-    checkout
+    python -m tests.project.compatibility.write_data        writes data/version-N.* for the newest cluster version
+
+Release 0.12.0 begins the data. The cluster is then upgraded, and continues with this checkout. Release 0.1.0 began the
+sets up to version 12 in the same way, at version 1.
 
 Three nodes of real processes hold it. The log of n1 goes back to the first entry. n2 has snapshots and the log behind
 them. n3 was down for most of the time, so it needs the snapshot of another node. Once a version is released,
@@ -11,7 +12,6 @@ its set stays as it is.
 
 import json
 import shutil
-import sys
 import tarfile
 import time
 from contextlib import suppress
@@ -22,6 +22,7 @@ from tempfile import TemporaryDirectory
 import trio
 
 from bankd.client import NEVER, NO_FLOOR, AtMost, Limit, TransactionRequest, TransferRequest, legs
+from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import AccountExists, BankError, InvalidReversal, LimitExceeded
 from bankd.local import LocalCluster
 from bankd.testing.in_process.world import CLUSTER
@@ -34,7 +35,7 @@ from bankd.wire.protobuf import bytes_field, bytes_tag
 from tests.core.ledger.legs import chain, hold, open_, pay, transaction, update
 from tests.faults.in_process.harness.caller import Caller
 from tests.faults.processes.harness.clusters import N1, N2, N3, edit
-from tests.project.compatibility.program import TODAY, unpack
+from tests.project.compatibility.program import COMMIT_0_12_0, TODAY, unpack
 from tests.storage.replica.hotel import SECOND_NS, apply_next, hotel
 from tests.storage.replica.shop import backup_of, shop, submit
 
@@ -42,7 +43,7 @@ DATA = Path(__file__).with_name("data")
 STORAGE = 'min_free = "0B"\nsegment_size = "64KiB"\nsnapshot_every = 25'
 OPENED = {"alice": 1000_00, "bob": 0, "zoë 🏦": 5, "a" * 128: 1, "rich": 2**62, "too rich": 2**63 - 1}
 HOLD_IDS = ("stay", "paid", "dropped", "brief", "deposit", "partial", "nothing", "too much", "over the limit")
-MEMOS, UNKNOWN = 5, 100  # fields of a request: version 1 knows neither
+MEMOS, UNKNOWN = 5, 100  # fields of a request; no version knows the second
 
 
 def write(version, released):
@@ -76,31 +77,20 @@ def fill(cluster, bank, version):
     bank.cluster.transfer_leader(N1)
     openings = open_accounts(bank)
     transfers = dict(move(bank, "early", 10))
-    texts = {}
-    if version > 1:
-        upgrade(cluster, bank, version)
-        texts = {"memo": "März 🏦"}
-    if version > 3:
-        texts["reference"] = "№ 7"
+    upgrade(cluster, bank, version)
+    texts = {"memo": "März 🏦", "reference": "№ 7"}
     wait_has_everything(bank, cluster.addresses[N3])
     cluster.nodes[N3].terminate()
     transfers |= move(bank, "later", 60, **texts)
-    if version > 3:
-        transfers |= reverse(bank, "later 0")
-    if version > 6:
-        bank.submit_many(transactions())
-    if version > 7:
-        bank.submit_many(transactions_with_holds())
-        while bank.get_hold("brief").state != "expired":  # by an entry without commands
-            time.sleep(0.1)
-    if version > 8:
-        bank.submit_many(transactions_with_periods())
-    if version > 9:
-        bank.submit_many(transactions_with_spending())
-    if version > 10:
-        bank.submit_many(transactions_with_waterfalls())
-    if version > 11:
-        bank.submit_many(transactions_with_cards())
+    transfers |= reverse(bank, "later 0")
+    bank.submit_many(transactions())
+    bank.submit_many(transactions_with_holds())
+    while bank.get_hold("brief").state != "expired":  # by an entry without commands
+        time.sleep(0.1)
+    bank.submit_many(transactions_with_periods())
+    bank.submit_many(transactions_with_spending())
+    bank.submit_many(transactions_with_waterfalls())
+    bank.submit_many(transactions_with_cards())
 
     cluster.join("n4")  # of this checkout's version
     bank.cluster.add_node("n4")
@@ -122,29 +112,23 @@ def fill(cluster, bank, version):
         "openings": openings,
         "transfers": {tx_id: shown(bank.get_transfer_status(tx_id)) for tx_id in transfers},
     }
-    if version > 6:
-        holds["transactions"] = {one.tx_id: shown_legs(bank.get_transaction(one.tx_id)) for one in transactions()}
-        holds["settings"] = shown_settings(bank.list_accounts(limit=1000).accounts)
-    if version > 7:
-        sent = transactions_with_holds()
-        holds["of holds"] = {one.tx_id: shown_hold_legs(bank.get_transaction(one.tx_id)) for one in sent}
-        holds["holds"] = {hold_id: shown_hold(bank.get_hold(hold_id)) for hold_id in HOLD_IDS}
-        holds["reserved"] = shown_reserved(bank.list_accounts(limit=1000).accounts)
-    if version > 8:
-        sent = transactions_with_periods()
-        holds["of periods"] = {one.tx_id: shown_legs(bank.get_transaction(one.tx_id)) for one in sent}
-        holds["periods"] = [period.to_dict() for period in bank.list_closed_periods()]
-    if version > 9:
-        sent = transactions_with_spending()
-        holds["of spending"] = {one.tx_id: shown_chain_legs(bank.get_transaction(one.tx_id)) for one in sent}
-        holds["ends"] = shown_ends(bank.list_accounts(limit=1000).accounts)
-    if version > 10:
-        sent = transactions_with_waterfalls()
-        holds["of waterfalls"] = {one.tx_id: shown_capped_legs(bank.get_transaction(one.tx_id)) for one in sent}
-    if version > 11:
-        sent = transactions_with_cards()
-        holds["of cards"] = {one.tx_id: shown_card_legs(bank.get_transaction(one.tx_id)) for one in sent}
-        holds["holds"] |= {hold_id: shown_hold(bank.get_hold(hold_id)) for hold_id in ("card stay", "card lunch")}
+    holds["transactions"] = {one.tx_id: shown_legs(bank.get_transaction(one.tx_id)) for one in transactions()}
+    holds["settings"] = shown_settings(bank.list_accounts(limit=1000).accounts)
+    sent = transactions_with_holds()
+    holds["of holds"] = {one.tx_id: shown_hold_legs(bank.get_transaction(one.tx_id)) for one in sent}
+    holds["holds"] = {hold_id: shown_hold(bank.get_hold(hold_id)) for hold_id in HOLD_IDS}
+    holds["reserved"] = shown_reserved(bank.list_accounts(limit=1000).accounts)
+    sent = transactions_with_periods()
+    holds["of periods"] = {one.tx_id: shown_legs(bank.get_transaction(one.tx_id)) for one in sent}
+    holds["periods"] = [period.to_dict() for period in bank.list_closed_periods()]
+    sent = transactions_with_spending()
+    holds["of spending"] = {one.tx_id: shown_chain_legs(bank.get_transaction(one.tx_id)) for one in sent}
+    holds["ends"] = shown_ends(bank.list_accounts(limit=1000).accounts)
+    sent = transactions_with_waterfalls()
+    holds["of waterfalls"] = {one.tx_id: shown_capped_legs(bank.get_transaction(one.tx_id)) for one in sent}
+    sent = transactions_with_cards()
+    holds["of cards"] = {one.tx_id: shown_card_legs(bank.get_transaction(one.tx_id)) for one in sent}
+    holds["holds"] |= {hold_id: shown_hold(bank.get_hold(hold_id)) for hold_id in ("card stay", "card lunch")}
     return holds
 
 
@@ -460,8 +444,11 @@ def shown_settings(accounts):
 BACKUPS = {"7": lambda: shop().ledger, "8": hotel, "10": hotel_with_vouchers}
 
 if __name__ == "__main__":
+    newest = CLUSTER_VERSION_NEWEST
+    if (DATA / f"version-{newest}.json").exists():
+        raise SystemExit(f"{DATA} has a set of version {newest} (delete it first, unless that version is released)")
     with TemporaryDirectory() as sources:
-        write(int(sys.argv[1]), unpack(Path(sources)))
-        if sys.argv[1] in BACKUPS:
-            backup = backup_of(BACKUPS[sys.argv[1]](), Path(sources))
-            shutil.copy(backup, DATA.with_name("backups") / f"version-{sys.argv[1]}.snap")
+        write(newest, unpack(Path(sources), COMMIT_0_12_0))
+        if str(newest) in BACKUPS:
+            backup = backup_of(BACKUPS[str(newest)](), Path(sources))
+            shutil.copy(backup, DATA.with_name("backups") / f"version-{newest}.snap")

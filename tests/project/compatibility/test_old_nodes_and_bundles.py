@@ -1,4 +1,4 @@
-"""Worker processes and nodes of release 0.6.0 work with today's, which join the writes of workers into bundles."""
+"""Worker processes and nodes of release 0.12.0 work with today's while leaders join their writes into bundles."""
 
 from concurrent.futures import ThreadPoolExecutor
 
@@ -10,7 +10,8 @@ from bankd.core.ledger.commands import SubmitTransactions
 from bankd.core.raft.messages import EntryType
 from bankd.local import LocalCluster
 from bankd.wire.entries import decode_batch
-from tests.project.compatibility.program import COMMIT_0_6_0, TODAY, unpack
+from tests.project.compatibility.program import TODAY
+from tests.project.compatibility.program import release_0_12_0 as release_0_12_0
 
 pytestmark = [pytest.mark.processes, pytest.mark.tools]
 
@@ -51,15 +52,15 @@ def bundled_kinds(bank, after):
 
 
 @pytest.mark.nightly
-def test_released_and_new_workers_pay_through_either_leader_and_all_nodes_have_one_digest(tmp_path):
-    old = unpack(tmp_path / "release", COMMIT_0_6_0)
+def test_released_and_new_workers_pay_through_either_leader_and_all_nodes_have_one_digest(tmp_path, release_0_12_0):
+    old = release_0_12_0
     with LocalCluster(tmp_path / "bank", settings={"storage": 'min_free = "0B"'}) as cluster:
         cluster.nodes["n2"].prefix = cluster.nodes["n3"].prefix = old.prefix
         cluster.start()
         with cluster.client(timeout_s=60) as bank, ThreadPoolExecutor() as threads:
             bank.add_currency("EUR", exponent=2)
             bank.submit([legs.open(name, currency="EUR", floor=NO_FLOOR) for name in ("ann", "shop", "tax")])
-            for leader, expected in (("n1", {"SubmitTransfers", "SubmitTransactions"}), ("n2", set())):
+            for leader in "n1", "n2":
                 if cluster.wait_leader() != leader:
                     bank.cluster.transfer_leader(leader)
                 before = bank.get_balance("ann").index
@@ -68,7 +69,7 @@ def test_released_and_new_workers_pay_through_either_leader_and_all_nodes_have_o
                     for name, program in (("old", old), ("new", TODAY))
                 ]
                 assert [(run.result().stdout, run.result().stderr) for run in runs] == [("20\n", "")] * 2
-                assert bundled_kinds(bank, before) >= expected
+                assert bundled_kinds(bank, before) >= {"SubmitTransfers", "SubmitTransactions"}
             shop, tax = bank.get_balance("shop"), bank.get_balance("tax")
             assert (shop.balance, tax.balance) == (4 * 20 * (1 + 6 * 2), 4 * 20 * 6 * 2)
             assert len({bank.cluster.digest(tax.index, endpoint=one).digest for one in cluster.endpoints}) == 1

@@ -1,0 +1,157 @@
+"""An outbox finishes the entries that earlier releases have stored, and takes turns with one of 0.12.0.
+
+archives.py says how the folders were stored. Each has a bank, and the SQLite database of the application `SHOP`.
+"""
+
+import pytest
+
+from tests.project.compatibility.archives import unpack_folder
+from tests.project.compatibility.program import TODAY
+from tests.project.compatibility.program import release_0_12_0 as release_0_12_0
+
+pytestmark = [pytest.mark.tools, pytest.mark.gate(cases=None)]
+
+SHOP = """
+import sqlalchemy as sa
+from sqlalchemy.orm import sessionmaker
+from bankd import legs, open_bank
+from bankd.sql import calls
+from bankd.sql.sqlalchemy import Outbox, add_tables
+
+add_tables(metadata := sa.MetaData())
+notes = sa.Table("notes", metadata, sa.Column("note", sa.Text))
+metadata.create_all(engine := sa.create_engine("sqlite:///shop.db"))
+Session, bank = sessionmaker(engine), open_bank("bank")
+outbox = Outbox(lambda: bank, Session, name="shop")
+outbox.on_done("note")(lambda session, tx, data: session.execute(notes.insert().values(note=tx.tx_id)))
+outbox.on_refused("note")(lambda session, error, data: session.execute(notes.insert().values(note=error.reason)))
+
+def add(tx_id, payment=[legs.transfer("ann", "bob", 10)]):
+    with Session.begin() as session:
+        return outbox.add(session, payment, tx_id=tx_id, then="note", key="k")
+"""
+
+
+def in_shop(program, steps, folder):
+    return program.output("-c", f"{SHOP}{steps}bank.close()", cwd=folder)
+
+
+# `outbox-0.6.0` is the result of these steps.
+BEGIN = """
+add("open", [legs.open("ann", floor=-100), legs.open("bob")])
+add("old-done")
+assert outbox.flush() and outbox.check().ok
+add("old-pending")
+add("old-call", calls.reverse_transaction("old-done", amount=1))
+"""
+CONTINUE = """
+assert not add("old-done") and not add("old-pending")
+assert outbox.flush()
+bank.submit([legs.transfer("ann", "bob", 10)], tx_id="adopted", labels={"bankd.outbox": "shop"})
+outbox.adopt("adopted", then="note")
+add("new-pending")
+add("new-cancelled", calls.reverse_transaction("old-done"))
+assert outbox.cancel("new-cancelled")
+"""
+FINISH = """
+assert not add("new-pending")
+assert outbox.flush() and outbox.check().ok and outbox.send("adopted").ok
+with Session() as session:
+    print(bank.get_balance("bob").balance, *sorted(session.scalars(notes.select())))
+"""
+FINISHED = "39 CANCELLED adopted new-pending old-call old-done old-pending open\n"
+
+
+def test_entries_of_0_6_0_are_finished_once(tmp_path):
+    unpack_folder("outbox-0.6.0", tmp_path)
+    assert in_shop(TODAY, CONTINUE + FINISH, tmp_path) == FINISHED
+
+
+def test_each_release_finishes_the_entries_of_the_other_once(release_0_12_0, tmp_path):
+    in_shop(release_0_12_0, BEGIN, tmp_path)
+    in_shop(TODAY, CONTINUE, tmp_path)
+    assert in_shop(release_0_12_0, FINISH, tmp_path) == FINISHED
+
+
+ADD_AGAIN = """
+assert not add("kept") and add("lost") and add("lost-call", calls.reverse_transaction("lost", amount=1))
+assert outbox.flush() and outbox.check(from_start=True).ok
+with Session() as session:
+    print(bank.get_balance("bob").balance, *session.scalars(notes.select()))
+"""
+
+
+def test_retry_is_no_conflict_although_the_recorded_payment_names_no_handler(tmp_path):
+    """0.8.0 sent "kept", "lost" and "lost-call". Then its database went back to when "kept" was pending."""
+    unpack_folder("outbox-restored-0.8.0", tmp_path)
+    assert in_shop(TODAY, ADD_AGAIN, tmp_path) == "19 kept lost lost-call\n"
+
+
+REPAIRS = """
+import shutil
+
+def state():
+    with Session() as session:
+        delivered = [note for note in session.scalars(notes.select()) if note.islower()]
+    return delivered, [(account.balance, account.held) for account in bank.iter_accounts()]
+
+expected, old_bank = state(), bank
+with open_bank(":memory:") as bank:
+    assert outbox.repair().ok and state() == expected
+bank = old_bank
+engine.dispose()
+shutil.copy("backup.db", "shop.db")
+outbox.on_lost("note")(lambda tx: None)
+print(len(outbox.repair().questions))
+outbox.on_lost(None)(lambda tx: "note")
+assert outbox.repair().ok and state() == expected
+"""
+
+
+@pytest.mark.parametrize(("release", "questions"), [("0.8.0", 1), ("0.9.0", 0)])
+def test_repair_brings_back_the_orders_of_a_release_on_either_side(tmp_path, release, questions):
+    """The release sent 30 random payments, holds, refunds and settlements. `backup.db` has the first 11."""
+    unpack_folder(f"outbox-orders-{release}", tmp_path)
+    assert in_shop(TODAY, REPAIRS, tmp_path) == f"{questions}\n"
+
+
+REFUND = """
+def add(tx_id, payment):
+    with Session.begin() as session:
+        return outbox.add(session, payment, tx_id=tx_id, key="k")
+
+assert not add("plain", calls.reverse_transaction("cost-a", amount=1, pro_rata=False)) and outbox.flush()
+for job in "ab":
+    again = bank.reverse_transaction(f"cost-{job}", amount=1, tx_id=f"old-refund-{job}")
+    assert (again.repeated, again.legs[0].target) == (True, "plan")
+    assert [leg.target for leg in bank.reverse_transaction(f"cost-{job}", amount=41).legs] == ["paid", "plan"]
+add("seller", calls.reverse_transaction("cart", account="potter"))
+add("share", calls.reverse_transaction("cart", amount=30, pro_rata=True, currency=""))
+assert outbox.flush() and outbox.check().ok
+print(*[bank.get_balance(name).balance for name in ("ann", "potter", "weaver")])
+"""
+
+
+def test_refunds_of_0_7_0_keep_their_outcome_and_its_charges_are_refunded_by_sources(tmp_path):
+    """0.7.0 paid a cart, settled two jobs beyond their holds, refunded 1 of each, and left "plain" pending."""
+    unpack_folder("refunds-0.7.0", tmp_path)
+    assert in_shop(TODAY, REFUND, tmp_path) == "-270 0 270\n"
+
+
+NAME_PAYERS = """
+from bankd import Prefix
+bank.submit([legs.open("ann", floor=-1000), legs.open("promo", floor=-1000), legs.open("potter"), legs.open("weaver")])
+bank.submit([legs.transfer("ann", "potter", 250), legs.transfer("promo", "potter", 50)], tx_id="cart")
+for tx_id, payer in {"seller": "ann", "list": ["bob", "ann"], "prefix": Prefix("an")}.items():
+    assert add(tx_id, calls.reverse_transaction("cart", amount=10, payer=payer))
+    assert not add(tx_id, calls.reverse_transaction("cart", amount=10, payer=payer))
+"""
+SEND_REFUNDS = """
+assert outbox.flush() and outbox.check().ok
+print(*[bank.get_balance(name).balance for name in ("ann", "potter", "weaver")])
+"""
+
+
+def test_0_12_0_sends_pending_refunds_that_name_their_payers(release_0_12_0, tmp_path):
+    in_shop(TODAY, NAME_PAYERS, tmp_path)
+    assert in_shop(release_0_12_0, SEND_REFUNDS, tmp_path) == "-220 270 0\n"
