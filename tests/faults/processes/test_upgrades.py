@@ -1,12 +1,14 @@
 """Three real nodes go from release 0.12.0 to this version and back, one by one, and their clients notice nothing.
 
-One test types the commands of docs/operate/upgrade.md as they stand. Both programs write cluster version 12, so
-tests/faults/in_process/test_upgrades.py tests the raise to a newer one.
+One test types the commands of docs/operate/upgrade.md as they stand. Others begin with the stored data of an older
+cluster version, which this program raises to 12. tests/faults/in_process/test_upgrades.py tests the raise beyond 12.
 """
 
+import json
 import os
 import re
 import signal
+import socket
 import subprocess
 import sys
 from contextlib import contextmanager, suppress
@@ -14,12 +16,14 @@ from tempfile import TemporaryFile
 
 import pytest
 
-from bankd.core.versions import CLUSTER_VERSION_NEWEST
-from bankd.local import LocalCluster
+from bankd.core.versions import CLUSTER_VERSION_FLOOR
+from bankd.local import LocalCluster, is_free
 from bankd.simulator.history.records import Refused
+from bankd.testing.in_process.world import CLUSTER
 from bankd.wire.hello import Hello, PeerRole, check_program
 from tests import ROOT
 from tests.faults.processes.harness.clusters import (
+    N1,
     SETTINGS,
     first_index_kept,
     judged,
@@ -31,8 +35,10 @@ from tests.faults.processes.harness.load import WATCHERS
 from tests.faults.processes.harness.pages import missing, typed
 from tests.faults.processes.harness.verdict import check_digests
 from tests.faults.processes.installing import install
+from tests.project.compatibility.archives import unpack_files
 from tests.project.compatibility.program import TODAY
 from tests.project.compatibility.program import release_0_12_0 as release_0_12_0
+from tests.project.compatibility.write_data import DATA, shown
 from tests.waiting import GIVE_UP_S, wait_for_line, wait_until
 
 pytestmark = pytest.mark.processes
@@ -170,8 +176,8 @@ def test_page_on_upgrades_can_be_followed_while_clients_of_both_versions_pay(clu
 
 
 def test_page_has_what_is_said_of_an_old_node_after_the_raise():
-    old = Hello(PeerRole.PEER, node_id="n3", software="bankd 0.12.0")
-    refusal = check_program(Hello(PeerRole.PEER, cluster_version=CLUSTER_VERSION_NEWEST), old)
+    old = Hello(PeerRole.PEER, node_id="n3", software="bankd 0.12.0", cluster_version_max=12)
+    refusal = check_program(Hello(PeerRole.PEER, cluster_version=13), old)
     assert f'"{refusal.message.rpartition(": ")[2]}"' in PAGE
 
 
@@ -197,3 +203,63 @@ def test_cluster_is_upgraded_and_taken_back_without_a_call_that_fails_or_contrad
         # Watchers ask one node alone, so theirs fail while it is down.
         calls = [record for record in load.history.records if record.client < WATCHERS]
         assert [call for call in calls if call.result is None or isinstance(call.result, Refused)] == []
+
+
+# The ports of n1 to n4 in the stored logs, by cluster version. n4 was a member only for a moment.
+STORED_PORTS = {1: (26849, 26850, 26851, 26853), 9: (22270, 22271, 22272, 22274), 11: (13426, 13427, 13428, 13430)}
+
+
+@contextmanager
+def stored_cluster(directory, version):
+    """Yield a cluster that has the stored data and addresses of this version, and is not started."""
+    unpack_files(DATA / f"version-{version}.tar.xz", directory)
+    wait_until("no other test uses the stored ports", lambda: all(map(is_free, STORED_PORTS[version])))
+    *ports, port_of_n4 = STORED_PORTS[version]
+    addresses, settings = [f"127.0.0.1:{port}" for port in ports], SETTINGS | {"storage": STORAGE}
+    with (
+        socket.create_server(("127.0.0.1", port_of_n4)),  # Otherwise a node could dial another test's process there.
+        LocalCluster(directory, name=CLUSTER, addresses=addresses, settings=settings) as cluster,
+    ):
+        yield cluster
+
+
+def cluster_versions(cluster):
+    return {status and status.cluster_version for status in (status_of(cluster, node_id) for node_id in cluster.nodes)}
+
+
+def check_stored_data_and_pay(cluster, client, version):
+    expected = json.loads((DATA / f"version-{version}.json").read_text())
+    assert {tx_id: shown(client.get_transfer_status(tx_id)) for tx_id in expected["transfers"]} == expected["transfers"]
+    hold = client.hold("alice", "bob", 5)
+    client.extend_hold(hold, 2)  # It needs version 12.
+    client.capture(hold)
+    assert client.get_balance("bob").balance == expected["accounts"]["bob"][0] + 7
+    check_digests(client, cluster.endpoints)
+
+
+@pytest.mark.faults
+@pytest.mark.gate(cases=None)
+@pytest.mark.parametrize("version", [1, 11])
+def test_stored_cluster_starts_with_new_nodes_is_raised_by_itself_and_pays(tmp_path, version):
+    with stored_cluster(tmp_path, version) as cluster, cluster.client(timeout_s=GIVE_UP_S) as client:
+        cluster.start()
+        wait_until("all nodes have the raise", lambda: cluster_versions(cluster) == {CLUSTER_VERSION_FLOOR})
+        open_accounts(client)
+        check_stored_data_and_pay(cluster, client, version)
+
+
+@pytest.mark.faults
+def test_0_12_0_below_version_12_is_raised_by_the_first_new_leader_and_can_still_roll_back(tmp_path, release_0_12_0):
+    with stored_cluster(tmp_path, 9) as cluster, cluster.client(timeout_s=GIVE_UP_S) as client:
+        for node in cluster.nodes.values():
+            node.prefix = release_0_12_0.prefix
+        cluster.start()
+        open_accounts(client)
+        with paying(cluster, "old", release_0_12_0), paying(cluster, "new", TODAY):
+            assert cluster_versions(cluster) == {9}
+            replace(cluster, N1, TODAY)
+            make_leader(client, N1)
+            wait_until("all nodes have the raise", lambda: cluster_versions(cluster) == {CLUSTER_VERSION_FLOOR})
+            replace(cluster, N1, release_0_12_0)
+            make_leader(client, N1)
+        check_stored_data_and_pay(cluster, client, 9)

@@ -1,5 +1,6 @@
 """Data that a released version stored opens, whole: accounts, outcomes, and the state after every entry.
 
+A bank below cluster version 12 replays its log by the old rules, and its leader then raises it to 12.
 write_data.py makes the sets, and says what is in them. Whole nodes open them, in one process (tests/faults/in_process).
 """
 
@@ -15,7 +16,7 @@ import pytest
 from bankd.cli.main import main
 from bankd.client import TransferRequest
 from bankd.core.ledger.spilled import RowKind, of_kind
-from bankd.core.versions import CLUSTER_VERSION_NEWEST, NEW_FIELDS
+from bankd.core.versions import CLUSTER_VERSION_FLOOR, CLUSTER_VERSION_NEWEST, NEW_FIELDS
 from bankd.errors import AccountExists, Exit, LimitExceeded
 from bankd.storage.replica.backup_history import BackupHistory
 from bankd.storage.replica.files import open_snapshot
@@ -189,6 +190,9 @@ def test_node_that_applies_the_whole_log_has_the_same_state_after_every_entry(st
             assert digests == stored.expected["digests"]
             await has_everything(client.bank, stored)
             await have_equal_states(client.bank)
+            for node_id in NODES:  # No operator has asked for a raise.
+                status = await client.bank.cluster.node_status(address_of(node_id))
+                assert status.cluster_version >= CLUSTER_VERSION_FLOOR
 
     open_stored(stored, scenario)
 
