@@ -36,7 +36,7 @@ from bench.harness.cpu import CpuMeter, process_cpu_s
 from bench.harness.table import markdown, number, with_spread
 
 ROOT: Final = Path(__file__).resolve().parents[2]
-RELEASE: Final = "e529b8bf"
+RELEASE: Final = "f217bfaf"
 FILE_ROWS: Final = 262_000  # the rows of a history file, rounded down to whole batches
 CALLERS: Final = 64
 SHORT_S: Final = 0.2
