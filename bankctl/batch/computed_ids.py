@@ -52,7 +52,7 @@ class SentFile(NamedTuple):
     """The file that a computed id belongs to."""
 
     stem: str  # how all its ids begin
-    run: str  # its --batch-id, or ""
+    batch_id: str  # "" if it has none
 
 
 class Ids:

@@ -6,7 +6,7 @@ A transaction has one outcome, which is counted once. If it is refused, each of 
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 import attrs
@@ -102,32 +102,29 @@ def transfers_of(step: Step, result: Result) -> Sequence[Transfer]:
     ]
 
 
-def rows_of(
-    step: Step, result: Result, missing: Mapping[str, Sequence[str]], refunds: Refunds, *, is_repeated: bool
-) -> Iterator[Row]:
-    """Yield a row for each payment of a step. `missing` has, by id, the accounts that a transfer did not find.
+def rows_of(step: Step, result: Result, refunds: Refunds, *, is_repeated: bool) -> Iterator[Row]:
+    """Yield a row for each payment of a step.
 
     Besides the COLUMNS, a row has two texts: `refusal` says why it is refused, and `refund` what was paid back.
     """
     leg = result.leg if isinstance(result, Transaction) else 0  # the number of the refused leg, or 0
     cause_row = next((one.number for one in step.payments if one.leg == leg), None) if leg else None
     for payment, transfer in zip(step.payments, transfers_of(step, result), strict=True):
-        absent = tuple(missing.get(transfer.tx_id, transfer.missing))
         yield {
             **row_of(transfer),
             **currency_values(payment.currency.code, payment.currency.exponent),
             "row": payment.number,
             "error": transfer.error.reason if transfer.error else None,
             "repeated": is_repeated or None,
-            "missing": ",".join(absent) or None,
+            "missing": ",".join(transfer.missing) or None,
             "group": payment.transaction or None,
             "cause_row": cause_row,
-            "refusal": None if transfer.error is None else refusal_of(transfer, absent, result, cause_row),
+            "refusal": None if transfer.error is None else refusal_of(transfer, result, cause_row),
             "refund": refunds.row_note(payment),
         }
 
 
-def refusal_of(transfer: Transfer, missing: tuple[str, ...], result: Result, cause_row: int | None) -> str | None:
+def refusal_of(transfer: Transfer, result: Result, cause_row: int | None) -> str | None:
     """Return why the ledger refused a row, or None if its error is not a recorded refusal."""
     reason = transfer.reason
     if reason is None or result.reason is None:
@@ -138,9 +135,9 @@ def refusal_of(transfer: Transfer, missing: tuple[str, ...], result: Result, cau
     # Scripts parse the lines of plain transfers, so these lines must keep their wording. For the reasons up to
     # INVALID_REVERSAL, that wording names no cause other than missing accounts. The legs of a transaction, and
     # transfers with another reason, get the full cause.
-    why = f"{','.join(missing)} did not exist" if missing else ""
+    why = f"{','.join(transfer.missing)} did not exist" if transfer.missing else ""
     if transfer.leg or reason.beyond_status:
-        why = cause(transfer, missing)
+        why = cause(transfer)
     return f"{refused_words(reason)} ({why})" if why else refused_words(reason)
 
 

@@ -8,7 +8,7 @@ or below that index was made before this run. This needs no clock. A payment tha
 response has a higher index, and so still counts as new.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from operator import attrgetter
 from typing import Final
 
@@ -19,10 +19,8 @@ from bankctl.batch.refunded import WHOLLY, Refunds
 from bankctl.batch.report import Result, Sums, differs_in_labels, may_be_paid_before, rows_of, unanswered, word_of
 from bankctl.batch.tally import CHUNK_ROWS, IN_DOUBT, NOT_SENT, Tally
 from bankctl.errors import OutOfTime
-from bankctl.ledger.causes import find_missing
 from bankctl.printing.columns import Row
 from bankctl.session.command_context import CommandContext
-from bankd.client import Transfer
 from bankd.core.columns import OPTIONAL
 from bankd.errors import BankError, IdConflict, OutcomeUnknown, Unavailable
 from bankd.types import TransferStatus
@@ -78,13 +76,12 @@ class Sending:
                 for step, result in zip(chunk, chunk_results, strict=True)
             ]
             self._tally.add([(outcome, one.error) for outcome, one in zip(outcomes, chunk_results, strict=True)])
-            missing = self._find_missing(chunk_results)
             for step, result, outcome in zip(chunk, chunk_results, outcomes, strict=True):
                 is_repeated = self._is_repeated(result)
                 self._count(step, result, is_repeated=is_repeated)
                 if plan.is_wide:
                     self.sums.add(step, outcome)
-                yield from rows_of(step, result, missing, self.refunds, is_repeated=is_repeated)
+                yield from rows_of(step, result, self.refunds, is_repeated=is_repeated)
 
     def _send(self, steps: Sequence[Step]) -> Sequence[Result]:
         """Send a chunk, unless sending has stopped. Return a result for every step, even one that was not sent.
@@ -114,14 +111,6 @@ class Sending:
         columns = dict(zip(_ARGUMENT_NAMES.values(), zip(*rows, strict=True), strict=True))
         return bank.transfer_columns(**columns, batch_size=CHUNK_ROWS, timeout_s=timeout_s).transfers()
 
-    def _find_missing(self, chunk_results: Sequence[Result]) -> Mapping[str, tuple[str, ...]]:
-        """Return, by transfer id, the accounts whose absence got a transfer refused."""
-        try:  # The result of a transaction names its missing accounts itself.
-            return find_missing(self._context, [one for one in chunk_results if isinstance(one, Transfer)])
-        except KeyboardInterrupt:  # the answers must be printed, and no more rows are sent
-            self._tally.is_interrupted = True
-            return {}
-
     def _find_refunds(self, steps: Sequence[Step], chunk_results: Sequence[Result]) -> None:
         """Look up whether the steps that an earlier run may have paid were refunded since."""
         try:
@@ -130,7 +119,7 @@ class Sending:
                 for step, result in zip(steps, chunk_results, strict=True)
                 if may_be_paid_before(result, is_repeated=self._is_repeated(result))
             )
-        except KeyboardInterrupt:  # as in `_find_missing`
+        except KeyboardInterrupt:  # The answers must still be printed, and no more rows are sent.
             self._tally.is_interrupted = True
 
     def _is_repeated(self, result: Result) -> bool:

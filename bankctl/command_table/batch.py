@@ -7,7 +7,7 @@ import attrs
 from bankctl.command_table.read_flags import BATCH_DRY_RUN, FILE, FILE_FLAGS, READ, TIMEZONE
 from bankctl.command_table.write_flags import CONFIRMING, LABEL
 from bankctl.parsing.command_types import Command, Flag
-from bankctl.parsing.values import one_of, parse_count, parse_run
+from bankctl.parsing.values import one_of, parse_batch_id, parse_count
 
 KEEP_DATES: Final = Flag("--keep-dates", "for an export: if a payment has no value date, use the day it was recorded")
 DATE_ORDERS: Final = ("day-first", "month-first")
@@ -53,7 +53,9 @@ BATCH: Final = Command(
     (
         *FILE_FLAGS,
         Flag("--from", "the account that pays, if the file has no `from` column", "ACCOUNT"),
-        Flag("--batch-id", "idempotency key of the whole file: it pays one list of payments, once", "ID", parse_run),
+        Flag(
+            "--batch-id", "idempotency key of the whole file: it pays one list of payments, once", "ID", parse_batch_id
+        ),
         *CONFIRMING,
         Flag(
             "--expect-total",

@@ -5,7 +5,6 @@ its hold ended. The lookups here are best effort. If one fails, the message just
 come from bankd/client/toolkit/causes.py.
 """
 
-from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import Final
 
@@ -31,11 +30,6 @@ _WORDING: Final = Wording(
 cause: Final = _WORDING.cause  # says why a row was refused
 hold_fate: Final = _WORDING.hold_fate  # says whether a hold is still open, or how it ended
 overdraft: Final = _WORDING.overdraft
-
-
-def find_missing(_context: CommandContext, answers: Iterable[Transfer]) -> Mapping[str, tuple[str, ...]]:
-    """Map the id of each transfer that was refused for a missing account to the accounts that were missing."""
-    return {transfer.tx_id: transfer.missing for transfer in answers if transfer.missing}
 
 
 def expired_source_notes(context: CommandContext, transaction: Transaction) -> list[str]:

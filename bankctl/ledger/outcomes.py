@@ -38,14 +38,14 @@ STATUS: Final = Kind(
 )
 
 
-def outcome(transfer: Transfer, missing: tuple[str, ...] = (), known: Background = NOTHING_KNOWN) -> str:
+def outcome(transfer: Transfer, known: Background = NOTHING_KNOWN) -> str:
     """Describe the recorded outcome. A refusal includes the cause that applied at the time.
 
-    `missing` names the accounts that did not exist, and `known` has the details from `causes.find_background`.
+    `known` has the details from `causes.find_background`.
     """
     if transfer.reason is None or transfer.reason is Reason.OK:
         return WORDS[transfer.status]
-    why = cause(transfer, missing, known)
+    why = cause(transfer, known)
     return f"{refused_words(transfer.reason)} ({why})" if why else refused_words(transfer.reason)
 
 

@@ -109,7 +109,7 @@ def url_settings(text: str) -> dict[str, str]:
     return {name: str(setting) for name, setting in parse_url(text).items()} if "://" in text else {}
 
 
-def parse_run(text: str) -> str:
+def parse_batch_id(text: str) -> str:
     """Normalize a batch id ("February 2026" to february-2026), so that a respelling does not pay again."""
     # Each run of spaces, underscores and hyphens becomes one hyphen.
     name = re.sub(r"[\s_-]+", "-", normalize("NFC", text).casefold()).strip("-")

@@ -32,7 +32,7 @@ from bankctl.ledger.rows import (
     money_of,
 )
 from bankctl.parsing.slips import warn_of_value_dates
-from bankctl.parsing.values import parse_run
+from bankctl.parsing.values import parse_batch_id
 from bankctl.printing.columns import INT, MONEY, TEXT, TIME, WORD, YES_NO, Column, to_the_millisecond
 from bankctl.printing.output import Record
 from bankctl.session.command_context import CommandContext, Stopwatch
@@ -239,7 +239,7 @@ def status(context: CommandContext, *, tx_id: str, read: ReadMode) -> Exit:
     if found is None and BATCH_ID in tx_id:
         id_prefix, _, name = tx_id.rpartition(BATCH_ID)
         with suppress(ValueError):
-            found = find(context, f"{id_prefix or context.id_prefix}{BATCH_ID}{parse_run(name)}", read)
+            found = find(context, f"{id_prefix or context.id_prefix}{BATCH_ID}{parse_batch_id(name)}", read)
         if found is None:
             raise not_recorded(tx_id, "if the batch was sent with an id prefix, put that in front", read)
     if found is None:

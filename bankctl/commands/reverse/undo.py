@@ -186,11 +186,11 @@ def _warning_of_batches(plan: UndoPlan) -> str | None:
     files = [file for file in times_by_file if file is not None]
     if len(files) < 2:
         return None
-    runs = Counter(file.run for file in files)
+    batch_ids = Counter(file.batch_id for file in files)
     shares = []
     for file in files[:NAMED_MAX]:
         # Two files may share a name, for example if they were sent with different id prefixes.
-        name = file.run if file.run and runs[file.run] == 1 else file.stem
+        name = file.batch_id if file.batch_id and batch_ids[file.batch_id] == 1 else file.stem
         times = times_by_file[file]
         shares.append(f"{len(times):,} in {name} from {to_the_millisecond(times[0])}")
     shares += ["..."] if len(files) > NAMED_MAX else []

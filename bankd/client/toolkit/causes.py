@@ -84,16 +84,15 @@ class Wording:
     use: Callable[[Account, LimitUse], str]  # a limit, with what is used of it
     time: Callable[[int], str]
 
-    def cause(self, done: Transfer, missing: tuple[str, ...] = (), known: Background = NOTHING_KNOWN) -> str:
+    def cause(self, done: Transfer, known: Background = NOTHING_KNOWN) -> str:
         """Return what made the ledger refuse a row, or "" if there is no more to say than the reason.
 
-        `missing` has the accounts that did not exist, if the caller has looked them up. If earlier legs of the
-        transaction may have changed a figure, the text begins by saying so.
+        If earlier legs of the transaction may have changed a figure, the text begins by saying so.
         """
         moment = "" if done.error is None else text_of(done.error).moment
-        return moment + self._cause_by_reason(done, missing, known)
+        return moment + self._cause_by_reason(done, known)
 
-    def _cause_by_reason(self, done: Transfer, missing: tuple[str, ...], known: Background) -> str:
+    def _cause_by_reason(self, done: Transfer, known: Background) -> str:
         """Return the text for the row's reason.
 
         The branches handle the refusals whose text depends on more than the reason. The table at the end has one text
@@ -127,7 +126,7 @@ class Wording:
         if done.reason is Reason.INVALID_REVERSAL and done.available:
             return f"{available} of {done.reverses} was left to reverse"
         causes: Mapping[Reason | None, str] = {
-            Reason.INVALID_ACCOUNT: f"{' and '.join(missing or done.missing) or either} did not exist",
+            Reason.INVALID_ACCOUNT: f"{' and '.join(done.missing) or either} did not exist",
             Reason.INVALID_REVERSAL: f"nothing of {done.reverses} could be reversed",
             Reason.CEILING_EXCEEDED: f"{done.target} had room for {available} below its ceiling",
             Reason.CHECK_FAILED: f"the check found {available}",

@@ -163,7 +163,7 @@ def rule(reason: Reason) -> str:
 
 def cause(row: Transfer, known: Background = NOTHING_KNOWN) -> str:
     """Explain why a row was refused. `known` has details of its accounts or its hold, if they were read."""
-    return WORDING.cause(row, (), known)
+    return WORDING.cause(row, known)
 
 
 def settings_of(row: Transfer, holder: InCurrency) -> Iterator[str]:

@@ -276,13 +276,13 @@ def test_after_an_unknown_outcome_nothing_more_is_sent_and_the_file_can_be_sent_
 
 
 def test_interrupted_repeat_does_not_say_that_paid_rows_were_never_sent(ask, monkeypatch):
-    def interrupt(*_):
+    def interrupt(*_, **__):
         raise KeyboardInterrupt
 
     monkeypatch.setattr("bankctl.batch.tally.CHUNK_ROWS", 1)
     file = b"from,to,amount\nacct1,acct2,1.00\nacct1,acct2,2.00\n"
     assert ask("batch - --format csv", stdin=file).exit is Exit.OK
-    monkeypatch.setattr("bankctl.batch.sender.find_missing", interrupt)
+    monkeypatch.setattr("bankctl.batch.sender.may_be_paid_before", interrupt)
     ran = ask("batch - --format csv -o csv", stdin=file)
     assert "2 rows: 1 already paid, 1 not tried in this run (send the same file again" in ran.err
     assert ",NOT_SENT," in ran.lines[-1]
