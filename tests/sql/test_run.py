@@ -152,7 +152,8 @@ def test_run_ends_if_only_a_new_client_can_go_on(app, ledger, monkeypatch):
         raise BankError(Refusal(Code.FAILED_PRECONDITION, "WRONG_CLUSTER", "restart this client"))
 
     app.promise("a")
-    monkeypatch.setattr(type(app.client._driver), "_call", refuse)
+    for method in "run", "run_row":
+        monkeypatch.setattr(type(app.client._driver), method, refuse)
     for job in (app.outbox, app.mirror()):
         with pytest.raises(BankError, match="restart this client"):
             job.run()

@@ -59,7 +59,7 @@ def test_advised_body_refunds_the_payer(api, route, body, refunded):
     [
         ("reversals", {"original": "picnic", "amount": 1}, 'send it as "payer"'),
         ("reversals", {"original": "order#1", "amount": 1, "payer": "ann"}, "a hold is released"),
-        ("transfers", {"source": "kai", "target": "yui", "amount": 1}, 'set currency to "JPY", and use a new id'),
+        ("transfers", {"source": "kai", "target": "yui", "amount": 1}, 'set currency to "JPY", and send it again'),
         (
             "transfers",
             {"source": "ann", "target": "ben", "amount": 1, "currency": "JPY"},
@@ -86,6 +86,13 @@ def test_a_refused_set_up_works_with_a_new_key(api):
     assert "add it first, and use a new id" in api.post("accounts", "set-up", body)[1]["detail"]
     api.post("transactions", "usd", {"legs": [{"kind": "currency", "code": "USD", "exponent": 2}]})
     assert [api.post("accounts", key, body)[0] for key in ("set-up", "set-up-2")] == [402, 201]
+
+
+def test_a_transfer_that_lacks_its_currency_works_with_the_same_key(api):
+    body = {"source": "kai", "target": "yui", "amount": 1, "force": True}
+    status, problem = api.post("transfers", "lacks", body)[:2]
+    assert (status, problem["reason"], "transaction" in problem) == (402, "CURRENCY_MISMATCH", False)
+    assert api.post("transfers", "lacks", {**body, "currency": problem["metadata"]["needed_currency"]})[0] == 201
 
 
 def test_a_figure_from_between_two_legs_says_so(api):
