@@ -82,7 +82,6 @@ nav:
       - Monitor: docs/operate/monitor.md
       - Nodes: docs/operate/nodes.md
       - Upgrade: docs/operate/upgrade.md
-      - Upgrade from 0.7.0 or earlier: docs/operate/older-releases.md
       - Back up: docs/operate/backup.md
       - Restore: docs/operate/restore.md
       - Restore with an outbox: docs/operate/outbox.md

@@ -137,8 +137,8 @@ def test_each_page_that_introduces_repeated_warns_against_shipping_by_it():
     naming = {name for name, text in texts.items() if re.search(r'[`."]repeated[`",]|bool repeated', text)}
     unwarned = {name for name in naming if warning not in texts[name]}
     # These pages only mention the field, or describe the report of a payment file.
-    others = {"docs/guide/spending.md", "docs/operate/older-releases.md", "docs/reference/guarantees.md"}
-    others |= {"docs/internals/protocol.md", "docs/finance/batch.md", "docs/reference/bankctl.md", "UPGRADING.md"}
+    others = {"docs/guide/spending.md", "docs/reference/guarantees.md"}
+    others |= {"docs/finance/batch.md", "docs/reference/bankctl.md"}
     assert unwarned <= others
 
 

@@ -238,6 +238,8 @@ def test_every_alert_has_its_advice():
 
 
 def test_the_page_on_upgrades_has_every_cluster_version():
-    page = (ROOT / "UPGRADING.md").read_text()
-    assert first_cells("Cluster versions", page) == [str(version) for version in range(2, CLUSTER_VERSION_NEWEST + 1)]
+    page = (ROOT / "docs/operate/upgrade.md").read_text()
+    table = page.partition("| old data |")[0]
+    versions = first_cells("Cluster versions and old data", table)
+    assert versions == [str(version) for version in range(2, CLUSTER_VERSION_NEWEST + 1)]
     assert f"the newest is {CLUSTER_VERSION_NEWEST}." in page

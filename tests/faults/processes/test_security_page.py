@@ -240,8 +240,8 @@ def test_cluster_of_the_released_version_is_secured_while_clients_pay(machines):
         type_all(machines, blocks_of("Start", DEPLOY_PAGE)[-1])  # saves a context
     with paying(connect(machines, "admin.token", ca=ca), "alice") as second:
         type_on_each(machines, *blocks_of("4. Connect the nodes with TLS"), restart)
-        upgrade, require = blocks_of("5. Require TLS and tokens")
-        type_all(machines, upgrade)
+        health, require = blocks_of("5. Require TLS and tokens")
+        type_all(machines, health)
         type_on_each(machines, require, restart)
     assert refusal(connect(machines)) == "TLS_REQUIRED"
     assert refusal(connect(machines, ca=ca)) == "UNAUTHENTICATED"
