@@ -571,5 +571,6 @@ ELSEWHERE = {
     "K64": "tests/server/gateway/test_holds.py",
     "K65": "tests/client/spending/test_figures.py",
     "K66": "tests/embedded/test_backup_wait.py",
+    "K67": "tests/client/test_missing_currency.py",
     "K40": "tests/server/gateway/test_holds.py, and tests/core",
 }
