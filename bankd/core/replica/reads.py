@@ -27,7 +27,7 @@ Source: Ongaro's thesis (2014), 6.4.
 import heapq
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
-from typing import Final
+from typing import Final, assert_never
 
 import attrs
 
@@ -129,12 +129,14 @@ class Reads:
     def needs_round(self, mode: ReadMode, now_ns: int) -> bool:
         """Return whether a read of this kind would have to ask the leader now."""
         match mode:
+            case Linearizable():
+                return True
             case Bounded(max_age_ms=max_age_ms):
                 return not self.is_within(max_age_ms, now_ns)
             case AtLeast() | Stale():
                 return False
-            case _:  # linearizable
-                return True
+            case _:
+                assert_never(mode)
 
     def begin(
         self, call: ReadCall | DigestCall, leader_id: NodeId | None, ledger: Ledger, now_ns: int, answer: AnswerCall
