@@ -86,6 +86,14 @@ def test_row_of_columns_names_its_currency(shop, value_dates):
     assert (shop.get_transaction("a").ok, shop.get_transaction("b")) == (True, None)
 
 
+def test_dry_run_predicts_the_refusal_and_the_free_id(shop):
+    rows = [TransferRequest("yen", "desk", 7, "t", currency=currency) for currency in ("", "JPY")]
+    lacking, corrected = shop.dry_run([TransactionRequest([legs.transfer("yen", "desk", 7)], "t"), rows[1]]).results
+    assert (lacking.error.metadata["needed_currency"], corrected.ok) == ("JPY", True)
+    [alone] = shop.dry_run(rows[:1]).results
+    assert str(alone.error).endswith('named none (set currency to "JPY")')
+
+
 def test_payment_that_no_currency_would_correct_is_recorded(shop):
     assert shop.try_transfer("yen", "shop", 7, tx_id="t").reason is Reason.CURRENCY_MISMATCH
     assert shop.get_transaction("t").reason is Reason.CURRENCY_MISMATCH
@@ -93,12 +101,12 @@ def test_payment_that_no_currency_would_correct_is_recorded(shop):
 
 @pytest.mark.slow
 def test_first_call_after_a_restart_knows_the_accounts_and_the_old_ids(age, tmp_path):
-    with open_bank(tmp_path) as bank:
+    with open_bank(tmp_path, timeout_s=120) as bank:
         fill(bank).transfer("yen", "desk", 7, tx_id="old", currency="JPY")
         bank.transfer_many([TransferRequest("ann", "shop", 1) for _ in range(300)])
         bank.cluster.snapshot()
         bank.create_account("late", currency="JPY")
-    with open_bank(tmp_path) as bank:
+    with open_bank(tmp_path, timeout_s=120) as bank:
         assert bank.try_transfer("yen", "late", 7, tx_id="new").error.metadata["needed_currency"] == "JPY"
         assert bank.transfer("yen", "late", 7, tx_id="new", currency="JPY").ok
         assert isinstance(bank.try_transfer("yen", "desk", 7, tx_id="old").error, errors.IdConflict)

@@ -9,7 +9,7 @@ A refusal outside the log is safe here, because it is final although it is not r
 never changes its currency. So no copy of that request can move money, whichever node gets it, and however late.
 
 The leader leaves a payment to the ledger if it does not know the accounts yet, or if the id may be recorded. A retry
-must get the recorded outcome, or an id conflict.
+must get the recorded outcome, or an id conflict. A dry run does the same, so that it predicts the real answer.
 
 See docs/reference/rules.md for K67.
 """
@@ -18,9 +18,12 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import count, repeat
 from typing import NamedTuple
 
+import attrs
+
 from bankd.core.ledger.commands import (
     WITH_TWO_ACCOUNTS,
     Command,
+    Outcome,
     RowDetail,
     SubmitTransactions,
     SubmitTransfers,
@@ -33,7 +36,7 @@ from bankd.core.ledger.commands import (
 from bankd.core.ledger.state.accounts import Accounts
 from bankd.core.ledger.state.currencies import DEFAULT_NUMBER
 from bankd.core.ledger.state.transfers import NO_ACCOUNT, Transfers
-from bankd.types import AccountId, LegKind, LogIndex, Reason, TimeNs, TxId
+from bankd.types import AccountId, Currency, LegKind, LogIndex, Reason, TimeNs, TxId
 
 _NO_INDEX, _NO_TIME = LogIndex(0), TimeNs(0)  # of an outcome that is not recorded
 
@@ -43,6 +46,7 @@ class MissingCurrency(NamedTuple):
 
     code: str
     leg: int = 1
+    named: tuple[Currency, ...] = ()  # the currencies that its other legs name, which an answer must describe
 
 
 # By the position of the transfer or the transaction in its write, in ascending order.
@@ -59,30 +63,52 @@ def find_missing_currencies(accounts: Accounts, transfers: Transfers, command: C
         ids, missing = command.transactions.tx_ids, _in_transactions(accounts, command.transactions)
     else:
         return {}
-    return {position: currency for position, currency in missing if _is_new(transfers, ids[position])}
+    found = {position: currency for position, currency in missing if _is_new(transfers, ids[position])}
+    if not found:
+        return found
+    # An id is not free if another payment of the same write is about to use it.
+    logged_ids = {tx_id for position, tx_id in enumerate(ids) if position not in found}
+    return {position: currency for position, currency in found.items() if ids[position] not in logged_ids}
 
 
-def complete_transfers(logged: TransfersDone | None, missing: MissingCurrencies) -> TransfersDone:
-    """Return the answer to a whole batch. `logged` is the answer to its other rows, or None if it has none."""
-    logged = logged or TransfersDone(_NO_INDEX, _NO_TIME, b"", {})
+def other_payments(command: Command, missing: MissingCurrencies) -> SubmitTransfers | SubmitTransactions | None:
+    """Return a command without the payments in `missing`, or None if it has no others."""
+    if isinstance(command, SubmitTransfers):
+        return command.select([row not in missing for row in range(len(command))]) or None
+    assert isinstance(command, SubmitTransactions), f"{command} has no payments"
+    others = [one for position, one in enumerate(command.transactions) if position not in missing]
+    return attrs.evolve(command, transactions=others) if others else None
+
+
+def whole_outcome(command: Command, logged: Outcome | None, missing: MissingCurrencies) -> Outcome:
+    """Return the outcome of a whole command. `logged` is that of its `other_payments`, or None if it has none."""
+    if logged is None:
+        is_transfers = isinstance(command, SubmitTransfers)
+        logged = TransfersDone(_NO_INDEX, _NO_TIME, b"", {}) if is_transfers else TransactionsDone(())
+    if isinstance(logged, TransfersDone):
+        return _with_refused_transfers(logged, missing)
+    return _with_refused_transactions(logged, missing) if isinstance(logged, TransactionsDone) else logged
+
+
+def _with_refused_transfers(logged: TransfersDone, missing: MissingCurrencies) -> TransfersDone:
     logged_rows = [row for row in range(len(logged.outcomes) + len(missing)) if row not in missing]
     outcomes = bytearray([Reason.CURRENCY_MISMATCH.status]) * (len(logged_rows) + len(missing))
     for row, outcome in zip(logged_rows, logged.outcomes, strict=True):
         outcomes[row] = outcome
     details = {logged_rows[row]: detail for row, detail in logged.details.items()}
-    for row, (code, _) in missing.items():
-        details[row] = RowDetail(_NO_INDEX, _NO_TIME, reason=Reason.CURRENCY_MISMATCH, needed_currency=code)
+    for row, lacking in missing.items():
+        details[row] = RowDetail(_NO_INDEX, _NO_TIME, reason=Reason.CURRENCY_MISMATCH, needed_currency=lacking.code)
     return TransfersDone(logged.index, logged.time_ns, bytes(outcomes), details, logged.currencies)
 
 
-def complete_transactions(logged: TransactionsDone | None, missing: MissingCurrencies) -> TransactionsDone:
-    """Do what `complete_transfers` does, for transactions."""
-    logged = logged or TransactionsDone(())
+def _with_refused_transactions(logged: TransactionsDone, missing: MissingCurrencies) -> TransactionsDone:
     outcomes = list(logged.outcomes)
-    for position, (code, leg) in missing.items():
+    currencies = dict.fromkeys(logged.currencies)  # an ordered set
+    for position, (code, leg, named) in missing.items():
         refused = TransactionDone(Reason.CURRENCY_MISMATCH, _NO_INDEX, _NO_TIME, leg, needed_currency=code)
         outcomes.insert(position, refused)
-    return TransactionsDone(outcomes, logged.currencies)
+        currencies.update(dict.fromkeys(named))
+    return TransactionsDone(outcomes, tuple(currencies))
 
 
 def _in_transfers(accounts: Accounts, batch: SubmitTransfers) -> Iterator[tuple[int, MissingCurrency]]:
@@ -115,7 +141,8 @@ def _in_legs(accounts: Accounts, transaction: Transaction) -> MissingCurrency | 
         elif leg.kind in WITH_TWO_ACCOUNTS and not named:
             source, target = [opened.get(name) or _code_of(accounts, name) for name in (leg.source, leg.target)]
             if source and source == target:
-                return MissingCurrency(source, number)
+                codes = [other.values.get("currency", "") for other in transaction.legs]
+                return MissingCurrency(source, number, accounts.currencies.named(codes))
     return None
 
 

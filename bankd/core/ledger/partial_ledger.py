@@ -29,6 +29,7 @@ from bankd.core.ledger.excerpt import (
     slices,
     weight,
 )
+from bankd.core.ledger.missing_currency import MissingCurrencies, other_payments, whole_outcome
 from bankd.core.ledger.openings import Openings
 from bankd.core.ledger.spilled import RecordedRequest, RowsWanted, SpilledTransfer
 from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
@@ -56,6 +57,8 @@ class Applier(Protocol):
     applied_index: LogIndex
 
     def apply(self, index: LogIndex, time_ns: TimeNs, commands: Sequence[Command]) -> list[Outcome] | RowsWanted: ...
+
+    def missing_currencies(self, command: Command) -> MissingCurrencies: ...
 
 
 MakeLedger = Callable[..., Applier]  # the class `Ledger`
@@ -144,9 +147,11 @@ def decide(
     outcomes: list[Outcome] = []
     rows_in_step = 0
     for command in commands:
+        missing = ledger.missing_currencies(command)  # A leader would keep these payments out of the log.
+        logged = other_payments(command, missing) if missing else command
         slice_outcomes: list[Outcome] = []
         # Each slice is applied as the same log entry, so the applied index is reset each time.
-        for command_slice in slices(command, STEP_ROWS):
+        for command_slice in () if logged is None else slices(logged, STEP_ROWS):
             ledger.applied_index = index
             decided = ledger.apply(LogIndex(index + 1), time_ns, [command_slice])
             assert isinstance(decided, list), "a partial ledger has no history files"
@@ -155,7 +160,10 @@ def decide(
             if rows_in_step >= STEP_ROWS:
                 rows_in_step = 0
                 yield
-        outcomes.append(_join(slice_outcomes))
+        if missing:
+            outcomes.append(whole_outcome(command, None if logged is None else _join(slice_outcomes), missing))
+        else:
+            outcomes.append(_join(slice_outcomes))
 
     # Copy what `keep` names from the resulting state.
     spilled = state.transfers.read_back

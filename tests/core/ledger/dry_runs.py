@@ -4,8 +4,9 @@ import pytest
 
 from bankd.client.core import dry_run as requests
 from bankd.client.core.pending import ClientCall
-from bankd.core.ledger import partial_ledger
+from bankd.core.ledger import core, partial_ledger
 from bankd.core.ledger.commands import CreateAccount, RequestConflict, SubmitTransfers, Unreadable
+from bankd.core.ledger.missing_currency import other_payments, whole_outcome
 from bankd.core.ledger.reads import dry_runs
 from bankd.core.ledger.state import transfers
 from bankd.errors import IdConflict, Refusal
@@ -64,10 +65,17 @@ def dry_run(ledger, commands, at_index=0, meanwhile=lambda: None, **of_node):
 def real_answers(bank, commands, clock_ns=0):
     """Apply the commands as the next entry, at the time of the clock or of the last entry, as a dry run does.
 
-    Commands that are applied together would list the currencies that later ones add, so unreadable ones part them.
+    As in a leader, the payments that only lack their currency stay out of the entry (K67).
     """
-    ledger, parted = bank.ledger, [one for command in commands for one in (command, Unreadable())]
-    outcomes = ledger.apply(ledger.applied_index + 1, clock_ns, parted)[::2]
+    ledger, index, outcomes = bank.ledger, bank.ledger.applied_index, []
+    with pytest.MonkeyPatch.context() as patch:
+        for command in commands:
+            missing = ledger.missing_currencies(command)
+            logged = other_payments(command, missing) if missing else command
+            getattr(ledger, "ledger", ledger).applied_index = index  # All commands belong to the same entry.
+            [outcome] = ledger.apply(index + 1, clock_ns, [Unreadable() if logged is None else logged])
+            patch.setattr(core, "apply_expiries", lambda recorder: None)  # An entry expires holds only once.
+            outcomes.append(whole_outcome(command, logged and outcome, missing) if missing else outcome)
     return [
         one if isinstance(one, RequestConflict) else encode_response(METHODS[type(command)], None, one)
         for command, one in zip(commands, outcomes, strict=True)

@@ -6,7 +6,7 @@ import attrs
 import pytest
 
 from bankd.core.ledger.commands import SubmitTransactions, SubmitTransfers
-from bankd.core.ledger.missing_currency import complete_transactions, complete_transfers
+from bankd.core.ledger.missing_currency import other_payments, whole_outcome
 from bankd.types import NO_FLOOR, Reason
 from tests.core.ledger.bank import Bank
 from tests.core.ledger.legs import currency, hold, open_, pay, submit, transaction
@@ -36,6 +36,12 @@ def lacking(source, target, named):
     return code if not named and code == CURRENCIES.get(target) else ""
 
 
+def as_leader(bank, command):
+    missing = bank.ledger.missing_currencies(command)
+    others = other_payments(command, missing)
+    return whole_outcome(command, others and bank.apply(others)[0], missing)
+
+
 def balances(bank):
     return bank.balances(list(CURRENCIES))
 
@@ -52,8 +58,7 @@ def test_batch_gets_the_outcomes_of_a_ledger_that_logs_every_row(seed):
         expected = {row: code for row, payment in enumerate(payments) if (code := lacking(*payment))}
         assert {row: found.code for row, found in missing.items()} == expected
 
-        others = batch.select([row not in missing for row in range(len(ids))])
-        done = complete_transfers(screened.apply(others)[0] if len(others) else None, missing)
+        done = as_leader(screened, batch)
         [logged] = plain.apply(batch)
         assert done.outcomes == logged.outcomes
         assert {row: one.reason for row, one in done.details.items()} == {
@@ -78,14 +83,19 @@ def test_transactions_succeed_exactly_as_in_a_ledger_that_logs_all_of_them(seed)
         ]
         missing = screened.ledger.missing_currencies(SubmitTransactions(sent))
         faults = [[(code, leg) for leg, one in enumerate(legs, 1) if (code := lacking(*one))] for legs in drawn]
-        assert missing == {position: found[0] for position, found in enumerate(faults) if found}
+        assert {position: one[:2] for position, one in missing.items()} == {
+            position: found[0] for position, found in enumerate(faults) if found
+        }
 
-        others = [one for position, one in enumerate(sent) if position not in missing]
-        done = complete_transactions(screened.apply(SubmitTransactions(others))[0] if others else None, missing)
+        done = as_leader(screened, SubmitTransactions(sent))
         [logged] = plain.apply(SubmitTransactions(sent))
+        assert set(done.currencies) == set(logged.currencies)
         for position, (ours, theirs) in enumerate(zip(done.outcomes, logged.outcomes, strict=True)):
             if position in missing:
-                assert (ours.reason, ours.needed_currency, ours.leg) == (Reason.CURRENCY_MISMATCH, *missing[position])
+                assert (ours.reason, ours.needed_currency, ours.leg) == (
+                    Reason.CURRENCY_MISMATCH,
+                    *missing[position][:2],
+                )
                 assert theirs.reason is not Reason.OK
             else:
                 assert attrs.evolve(ours, index=theirs.index, time_ns=theirs.time_ns) == theirs
@@ -93,7 +103,8 @@ def test_transactions_succeed_exactly_as_in_a_ledger_that_logs_all_of_them(seed)
 
 
 def missing_in(bank, tx_id, *legs):
-    return bank.ledger.missing_currencies(SubmitTransactions([transaction(tx_id, *legs)]))
+    missing = bank.ledger.missing_currencies(SubmitTransactions([transaction(tx_id, *legs)]))
+    return {position: (one.code, one.leg) for position, one in missing.items()}
 
 
 def test_account_that_an_earlier_leg_opens_counts():
@@ -115,3 +126,8 @@ def test_recorded_id_is_left_to_the_ledger(recorded):
     submit(bank, "t", recorded)
     assert missing_in(bank, "t", pay("y1", "y2", 1)) == {}
     assert missing_in(bank, "u", pay("y1", "y2", 1)) == {0: ("JPY", 1)}
+
+
+def test_id_that_another_row_of_the_batch_uses_is_left_to_the_ledger():
+    batch = SubmitTransfers(["t", "t", "u", "u"], ["y1"] * 4, ["y2"] * 4, [7] * 4, {"currency": ["", "JPY", "", ""]})
+    assert list(new_bank().ledger.missing_currencies(batch)) == [2, 3]

@@ -86,7 +86,7 @@ class Counters:
         self.refused[method if method in METHODS else Method.NONE, reason] += 1
 
     def count_ledger_refusals(self, result: object) -> None:
-        """Count the refusals that a write has recorded. A transaction counts once, and a retry not at all."""
+        """Count the refusals of a write. A transaction counts once, and the retry of a recorded one not at all."""
         reasons: list[Reason | None]
         if isinstance(result, TransactionsDone):
             reasons = [

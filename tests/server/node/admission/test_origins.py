@@ -163,5 +163,10 @@ async def test_rest_of_a_write_keeps_its_caller_if_a_payment_lacks_its_currency(
             (Reason.CURRENCY_MISMATCH, "JPY"),
             (Reason.OK, ""),
         ]
+        ids, columns = ["lacks", f"{node_id} row"], {"currency": ["", "JPY"], "memo": ["", "rent"]}
+        batch = codec.encode_submit_transfers(ids, ["y2"] * 2, ["y1"] * 2, [1, 1], columns)
+        rows = codec.decode_submit_transfers((await admin.call(Method.SUBMIT_TRANSFERS, batch)).body, 2)
+        assert (rows.details[0].needed_currency, rows.outcomes[1]) == ("JPY", Reason.OK.status)
     await trio.sleep(1)
-    assert [callers_of(world, node_id) for node_id in NODES] == [("admin",)] * len(NODES)
+    for node_id in NODES:
+        assert callers_of(world, node_id) == callers_of(world, f"{node_id} row") == ("admin",)
