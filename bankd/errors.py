@@ -273,7 +273,10 @@ class IdConflict(BankError):
 
 
 class TransferRefused(BankError):
-    """The ledger refused a transfer, or a leg of a transaction, and recorded that. A new try needs a new id."""
+    """The ledger refused a transfer, or a leg of a transaction, and recorded that. A new try needs a new id.
+
+    The one exception is a payment that only lacks its currency, which keeps its id (`CurrencyMismatch`).
+    """
 
     @property
     def leg(self) -> int:

@@ -171,7 +171,7 @@ class LocalCluster:
     def start(self) -> None:
         """Start every node and wait until one leads and all are ready.
 
-        A new cluster has finalized its version by then, so that every feature works.
+        A new cluster has the newest cluster version by then.
 
         Raises:
           ClusterFailed: a node ended, or none leads in time.

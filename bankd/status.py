@@ -86,7 +86,7 @@ class SecurityStatus:
     remote_plaintext: bool  # it accepts plain text on an address beyond loopback
     plaintext_peers: tuple[NodeId, ...]
     plaintext_clients: int
-    callers: str = ""  # a fingerprint of the callers in use; empty without `auth.tokens`, and up to version 0.8
+    callers: str = ""  # a fingerprint of the callers in use; empty without `auth.tokens`
     callers_outdated: bool = False  # the file of the callers has changed, and could not be loaded
 
 

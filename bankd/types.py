@@ -141,10 +141,7 @@ class Reason(StrEnum):
     ACCOUNT_NOT_EMPTY = "ACCOUNT_NOT_EMPTY", 13  # the account has money or an open hold, so it cannot be closed
     TOO_MANY_LABELS = "TOO_MANY_LABELS", 14
     UNKNOWN_CURRENCY = "UNKNOWN_CURRENCY", 15
-    CURRENCY_EXISTS = (
-        "CURRENCY_EXISTS",
-        16,
-    )  # the code exists with another exponent, or the default currency has another code
+    CURRENCY_EXISTS = "CURRENCY_EXISTS", 16  # the code has another exponent, or the default currency another code
     TOO_MANY_CURRENCIES = "TOO_MANY_CURRENCIES", 17
     HOLD_NOT_OPEN = "HOLD_NOT_OPEN", 18  # the hold has ended, is due, was never placed, or has other accounts
     HOLD_EXCEEDED = "HOLD_EXCEEDED", 19  # the hold has less left than the amount

@@ -47,7 +47,7 @@ class TransactionOperations(Client, Protocol):
 
         Raises:
           TransferRefused: a leg was refused, so none took effect. The error's `leg` is its number, counted from 1. Its
-            class and its `reason` say why, as for `transfer`. The id is used up.
+            class and its `reason` say why, as for `transfer`. The id is used up, unless a leg only lacks its currency.
           IdConflict: the id is recorded with other fields. That first outcome stands.
           OutcomeUnknown: no response came, and the transaction may have taken effect. Send it again with the same id,
             which is in the error's `tx_id`.

@@ -160,7 +160,7 @@ class LedgerServiceServicer(object):
 
     def SubmitTransactions(self, request, context):
         """Makes transactions, exactly once for each tx_id. They take effect in order, each on its own, and each with all of its legs or
-        none. It needs cluster version 7.
+        none.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -17,7 +17,7 @@ from .reports import Reports
 from .schemas import Currency, Month, Name, Receipt, minor, text
 
 STATUS_CODES: dict[type[Exception], int] = {
-    errors.TransferRefused: 402,  # The refusal is recorded, so a new try needs a new key.
+    errors.TransferRefused: 402,  # The ledger has refused, so a new try needs a new key.
     errors.NotFound: 404,
     payments.NotFound: 404,
     errors.AccountTaken: 409,

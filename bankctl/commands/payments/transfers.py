@@ -208,8 +208,7 @@ def refusal(context: CommandContext, result: Transfer, error: BankError, *, is_r
         failure = attrs.evolve(
             failure, message=cause(result) if result.available is None else lack_of_funds(result, background)
         )
-    # Reasons are numbered in the order in which they were added. For those after INVALID_REVERSAL, such as a frozen
-    # account, the message is the detailed `cause`. The remaining older reasons keep the client's message.
+    # If the reason says more than the status, as for a frozen account, the message is the detailed `cause`.
     elif result.reason and result.reason.beyond_status:
         failure = attrs.evolve(failure, message=cause(result, known=background))
     if is_repeated:

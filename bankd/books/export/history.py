@@ -53,7 +53,9 @@ _OPTIONAL: Final = [column for column in STORED.values() if column.name != "undo
 HISTORY: Final = pa.schema(_LEADING_COLUMNS | {column.name: arrays.type_of(column) for column in _OPTIONAL})
 
 # The name of each `Reason`, indexed by its number. No reason has the number 0.
-_STATUSES: Final = pa.array([None, *[reason.name for reason in RECORDED_REASONS.values()]])
+_STATUSES: Final = pa.array(
+    [RECORDED_REASONS[number].name if number else None for number in range(max(RECORDED_REASONS) + 1)]
+)
 _PAYMENTS: Final = pa.array(PAYMENT_KINDS, pa.string())
 # These kinds of rows concern one account, their source. They store no currency, and get that of the account.
 _OF_ONE_ACCOUNT: Final = pa.array([LegKind.UPDATE, LegKind.CHECK], pa.string())

@@ -64,7 +64,7 @@ export class IdConflictError extends BankError {
   }
 }
 
-/** The ledger refused a transfer, or a leg of a transaction, and recorded that. To try again, use a new id. */
+/** The ledger refused a transfer, or a leg of a transaction, and recorded that. To try again, use a new id, unless only the currency was missing. */
 export class TransferRefusedError extends BankError {
   /** The number of the leg, from 1 on. A transfer is a transaction with one leg. */
   get leg(): number {
@@ -127,7 +127,10 @@ export class LimitExceededError extends TransferRefusedError {}
 /** One of the two accounts is closed. */
 export class AccountClosedError extends InvalidAccountError {}
 
-/** One of the two accounts does not have the currency that the transfer names. */
+/**
+ * One of the two accounts does not have the currency that the transfer names. If the transfer only lacks the currency of both accounts,
+ * `metadata.needed_currency` has its code, and the id is still free.
+ */
 export class CurrencyMismatchError extends InvalidAccountError {}
 
 /** The source's state does not allow debits, or the target's state does not allow credits. */

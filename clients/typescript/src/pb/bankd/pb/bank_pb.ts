@@ -656,8 +656,6 @@ export type GetTransferStatusResponse = Message<"bank.v1.GetTransferStatusRespon
   missing: string[];
 
   /**
-   * The fields from here on need cluster version 7.
-   *
    * as in TransferResponse
    *
    * @generated from field: string reason = 17;
@@ -738,8 +736,6 @@ export type GetTransferStatusResponse = Message<"bank.v1.GetTransferStatusRespon
   force: boolean;
 
   /**
-   * The fields from here on need cluster version 8.
-   *
    * as in TransferResponse
    *
    * @generated from field: bank.v1.VelocityUse exceeded = 29;
@@ -776,14 +772,14 @@ export type GetTransferStatusResponse = Message<"bank.v1.GetTransferStatusRespon
   keepOpen: boolean;
 
   /**
-   * as in TransferLeg; it needs cluster version 10
+   * as in TransferLeg
    *
    * @generated from field: bool continues = 35;
    */
   continues: boolean;
 
   /**
-   * These are as in the message Transfer of LedgerService, and need cluster version 11.
+   * These are as in the message Transfer of LedgerService.
    *
    * @generated from field: bool to_ceiling = 36;
    */
@@ -800,7 +796,7 @@ export type GetTransferStatusResponse = Message<"bank.v1.GetTransferStatusRespon
   leftOver: bigint;
 
   /**
-   * These are as in that message, too, and need cluster version 12.
+   * These are as in that message, too.
    *
    * @generated from field: bool beyond_hold = 39;
    */

@@ -321,8 +321,6 @@ export type Leg = Message<"bank.v1.Leg"> & {
     case: "currency";
   } | {
     /**
-     * hold, capture and release need cluster version 8
-     *
      * @generated from field: bank.v1.HoldLeg hold = 6;
      */
     value: HoldLeg;
@@ -341,16 +339,12 @@ export type Leg = Message<"bank.v1.Leg"> & {
     case: "release";
   } | {
     /**
-     * it needs cluster version 9
-     *
      * @generated from field: bank.v1.ClosePeriodLeg close_period = 9;
      */
     value: ClosePeriodLeg;
     case: "closePeriod";
   } | {
     /**
-     * it needs cluster version 12
-     *
      * @generated from field: bank.v1.ExtendLeg extend = 10;
      */
     value: ExtendLeg;
@@ -439,7 +433,7 @@ export type TransferLeg = Message<"bank.v1.TransferLeg"> & {
   /**
    * Move only the part of the amount that the preceding legs have not covered. The leg right before it must have up_to,
    * and the same kind, amount, target and currency. Legs that are linked in this way are a chain. In a chain, a source
-   * that is closed or past its spend_until gives nothing. It needs cluster version 10.
+   * that is closed or past its spend_until gives nothing.
    *
    * @generated from field: bool continues = 9;
    */
@@ -448,7 +442,7 @@ export type TransferLeg = Message<"bank.v1.TransferLeg"> & {
   /**
    * Move at most what the target can take below its ceiling; not with force or reverses. A leg that continues this one
    * needs no up_to before it, and has the same source instead of the same target. Such a chain is a waterfall. A closed
-   * target takes nothing. to_ceiling and at_most need cluster version 11.
+   * target takes nothing.
    *
    * @generated from field: bool to_ceiling = 10;
    */
@@ -660,7 +654,7 @@ export type CaptureLeg = Message<"bank.v1.CaptureLeg"> & {
 
   /**
    * Take what the hold has, and the rest of the amount by the rules of a transfer. If the hold is not open, the whole
-   * amount is beyond it. Not with `rest`. It needs cluster version 12.
+   * amount is beyond it. Not with `rest`.
    *
    * @generated from field: bool beyond_hold = 12;
    */
@@ -846,7 +840,7 @@ export type UpdateLeg = Message<"bank.v1.UpdateLeg"> & {
   accountLabels: { [key: string]: string };
 
   /**
-   * replaces all limits; an empty list removes them. It needs cluster version 8
+   * replaces all limits; an empty list removes them.
    *
    * @generated from field: bank.v1.VelocityLimits velocity = 8;
    */
@@ -854,7 +848,7 @@ export type UpdateLeg = Message<"bank.v1.UpdateLeg"> & {
 
   /**
    * From this time on, new debits and holds are refused with ACCOUNT_EXPIRED. Nanoseconds since 1970 UTC, in 1971 or later;
-   * 2^63 - 1: no end. It needs cluster version 10.
+   * 2^63 - 1: no end.
    *
    * @generated from field: optional int64 spend_until = 9;
    */
@@ -2886,8 +2880,6 @@ export type Transfer = Message<"bank.v1.Transfer"> & {
   missing: string[];
 
   /**
-   * The fields from here on need cluster version 7.
-   *
    * as in TransferResponse
    *
    * @generated from field: string reason = 14;
@@ -2977,8 +2969,8 @@ export type Transfer = Message<"bank.v1.Transfer"> & {
   /**
    * Empty for a transfer. Otherwise "open", "update", "check", "currency", "transaction" (the row before its legs), or "empty" (a
    * transfer that found nothing to move). These rows move no money. `source` is the account of a leg that has only one,
-   * and the fields below are those of the leg, as it was sent. From cluster version 8 on there are also "hold", "release" and "expire",
-   * which move no money either, and "capture", which does. Version 9 adds "close_period", and version 12 "extend".
+   * and the fields below are those of the leg, as it was sent. There are also "hold", "release" and "expire",
+   * which move no money either, and "capture", which does. The kinds "close_period" and "extend" move none.
    *
    * @generated from field: string kind = 27;
    */
@@ -3035,8 +3027,6 @@ export type Transfer = Message<"bank.v1.Transfer"> & {
   isDefault: boolean;
 
   /**
-   * The fields from here on need cluster version 8.
-   *
    * in an extension, a capture, a release or an expiry: the id of the hold, but see named_hold
    *
    * @generated from field: string hold = 38;
@@ -3092,14 +3082,14 @@ export type Transfer = Message<"bank.v1.Transfer"> & {
   exceeded?: VelocityUse;
 
   /**
-   * as in ClosePeriodLeg; it needs cluster version 9
+   * as in ClosePeriodLeg
    *
    * @generated from field: string last_day = 47;
    */
   lastDay: string;
 
   /**
-   * continues and spend_until are as in the legs, and need cluster version 10
+   * continues and spend_until are as in the legs
    *
    * @generated from field: bool continues = 48;
    */
@@ -3111,8 +3101,6 @@ export type Transfer = Message<"bank.v1.Transfer"> & {
   spendUntil?: bigint;
 
   /**
-   * The fields from here on need cluster version 11.
-   *
    * to_ceiling and at_most are as in TransferLeg
    *
    * @generated from field: bool to_ceiling = 50;
@@ -3132,8 +3120,6 @@ export type Transfer = Message<"bank.v1.Transfer"> & {
   leftOver: bigint;
 
   /**
-   * The fields from here on need cluster version 12.
-   *
    * as in CaptureLeg
    *
    * @generated from field: bool beyond_hold = 53;
@@ -3438,7 +3424,7 @@ export const LedgerService: GenService<{
   },
   /**
    * Makes transactions, exactly once for each tx_id. They take effect in order, each on its own, and each with all of its legs or
-   * none. It needs cluster version 7.
+   * none.
    *
    * @generated from rpc bank.v1.LedgerService.SubmitTransactions
    */
