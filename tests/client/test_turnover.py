@@ -75,6 +75,8 @@ def test_page_token_continues_with_the_figures_of_the_first_page(bank):
     assert (len(pages), pages[-1].next_page_token) == (3, "")
     with pytest.raises(ValueError, match="must be the next_page_token of a turnover"):
         bank.turnover("2036-11", page_token="wallet:ann")
+    with pytest.raises(ValueError, match="which is after at_index"):
+        bank.turnover("2036-11", page_token=pages[0].next_page_token, at_index=pages[0].index - 1)
 
 
 def test_groups_are_added_up_and_lead_to_their_accounts(bank):
