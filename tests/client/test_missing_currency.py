@@ -2,7 +2,7 @@
 
 import pytest
 
-from bankd import NO_FLOOR, TransactionRequest, TransferRequest, errors, legs, open_bank
+from bankd import NO_FLOOR, Prefix, TransactionRequest, TransferRequest, errors, legs, open_bank
 from bankd.types import Reason, TransferStatus
 
 MESSAGE = (
@@ -13,7 +13,7 @@ MESSAGE = (
 
 def fill(bank):
     bank.add_currency("JPY", exponent=0)
-    bank.submit([legs.open(name, floor=NO_FLOOR) for name in ("ann", "shop")])
+    bank.submit([legs.open(name, floor=NO_FLOOR) for name in ("ann", "shop", "year")])
     bank.submit([legs.open("yen", floor=NO_FLOOR, currency="JPY"), legs.open("desk", currency="JPY")])
     return bank
 
@@ -28,6 +28,7 @@ CALLS = {
     "labelled transfer": lambda bank, **more: bank.transfer("yen", "desk", 7, tx_id="t", labels={"a": "b"}, **more),
     "hold": lambda bank, **more: bank.hold("yen", "desk", 7, tx_id="t", **more),
     "spend": lambda bank, **more: bank.spend(["yen"], "desk", 7, tx_id="t", **more),
+    "spend by prefix": lambda bank, **more: bank.spend(Prefix("ye"), "desk", 7, tx_id="t", **more),
     "submit": lambda bank, **more: bank.submit(
         [legs.transfer("ann", "shop", 1), legs.transfer("yen", "desk", 7, **more)], tx_id="t"
     ),

@@ -45,6 +45,7 @@ from bankd.client.transaction_results import Transaction
 from bankd.core.ledger.commands import AccountRecord, Leg
 from bankd.core.ledger.validation import refuse
 from bankd.errors import (
+    AccountNotFound,
     BankError,
     Code,
     HoldNotFound,
@@ -385,7 +386,7 @@ async def _pay(
     try:
         lookups = ClientLookups(client, left_s)
         accounts = await lookups.sources(sources.prefix)
-        code = currency or await default_code(lookups, accounts)
+        code = currency or await unnamed_code(lookups, accounts, target)
         # Knowing which accounts have velocity limits saves `send_row` some reads when it explains a refusal.
         limited = {one.account for one in accounts if one.velocity}
         try:
@@ -415,16 +416,19 @@ async def _pay(
     return done
 
 
-async def default_code(lookups: Lookups, accounts: Iterable[AccountRecord]) -> str:
+async def unnamed_code(lookups: Lookups, accounts: Iterable[AccountRecord], target: str) -> str:
     """Return the currency code by which to choose sources when the caller names none.
 
-    That is the bank's default currency. If all accounts share one code, it is returned without a read, because the
-    ledger refuses the payment anyway if that currency is wrong.
+    That is the currency of the target. The legs still name none, so unless it is the default currency, the bank refuses
+    them, names the currency, and leaves the id free (K67). If all accounts share one code, no read is needed.
     """
     codes = {one.currency.code for one in accounts}
-    if len(codes) <= 1 or "" in codes:  # Only the default currency can have the code "", which `min` then picks.
+    if len(codes) <= 1:
         return min(codes, default="")
-    return (await lookups.currencies())[0].code
+    try:
+        return (await lookups.account(target)).currency
+    except (AccountNotFound, InvalidArgument, NotAllowed):  # A tenant may pay an account that it cannot read.
+        return (await lookups.currencies())[0].code
 
 
 async def recorded_reservation(lookups: Lookups, given: Transaction | TextLike) -> Transaction:

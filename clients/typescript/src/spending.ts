@@ -14,7 +14,7 @@ import { BankError, InsufficientFundsError, invalid, toError, withAllMissing } f
 import type { Hold } from './holds.js';
 import { legs, NO_END, SPEND_FIELDS, type HoldName, type Leg, type Notes, type ReserveFields, type SpendFields, type WaterfallFields } from './legs.js';
 import type { CallOptions } from './options.js';
-import { LedgerService, ListAccountsRequestSchema, ListCurrenciesRequestSchema, type Account as AccountMessage } from './pb/bankd/pb/ledger_pb.js';
+import { GetAccountRequestSchema, LedgerService, ListAccountsRequestSchema, ListCurrenciesRequestSchema, type Account as AccountMessage } from './pb/bankd/pb/ledger_pb.js';
 import { restated, withNote } from './refusals.js';
 import type { Transfer } from './results.js';
 import { LEGS_MAX, type Transaction, type TransactionRequest } from './transactions.js';
@@ -110,7 +110,7 @@ export function mayBeRetry(error: unknown): boolean {
  */
 export async function findSources(caller: Caller, prefix: string, payment: Omit<SpendFields, 'from'>, left: () => CallOptions): Promise<{ chosen: string[]; usable: Source[]; closed: string[] }> {
   const accounts = await listAll(caller, prefix, left);
-  const code = payment.currency || (await defaultCode(caller, accounts, left));
+  const code = payment.currency || (await unnamedCode(caller, accounts, payment.to, left));
   const others = accounts.map((one) => toSource(one, code)).filter(({ id }) => id !== payment.to);
   if (others.length === 0) {
     const message = `no account${accounts.length > 0 ? ' other than the target' : ''} begins with '${prefix}', so nothing was sent`;
@@ -154,10 +154,20 @@ async function listAll(caller: Caller, prefix: string, left: () => CallOptions):
   }
 }
 
-/** The code of the default currency. If all accounts have one code, the ledger checks that code. */
-async function defaultCode(caller: Caller, accounts: readonly AccountMessage[], left: () => CallOptions): Promise<string> {
-  const codes = [...new Set(accounts.map(({ currency }) => currency))].sort();
-  if (codes.length <= 1 || codes[0] === '') return codes[0] ?? '';
+/**
+ * The code by which to choose sources if the payment names none: that of the target. The legs still name none, so unless it is the default currency,
+ * the bank refuses them, names the currency, and leaves the id free. If all accounts have one code, no read is needed.
+ */
+async function unnamedCode(caller: Caller, accounts: readonly AccountMessage[], to: string, left: () => CallOptions): Promise<string> {
+  const codes = [...new Set(accounts.map(({ currency }) => currency))];
+  if (codes.length <= 1) return codes[0] ?? '';
+  try {
+    const target = create(GetAccountRequestSchema, { account: { id: to }, read: check.readOptions() });
+    return (await caller.call(LedgerService.method.getAccount, target, left())).account?.currency ?? '';
+  } catch (error) {
+    // A tenant may pay an account that it cannot read.
+    if (!(error instanceof BankError && ['NOT_FOUND', 'PERMISSION_DENIED', 'INVALID_ARGUMENT'].includes(error.code))) throw error;
+  }
   const request = create(ListCurrenciesRequestSchema, { read: check.readOptions() });
   return (await caller.call(LedgerService.method.listCurrencies, request, left())).currencies[0]?.code ?? '';
 }

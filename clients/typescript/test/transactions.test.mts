@@ -78,6 +78,8 @@ test('a payment that only lacks its currency keeps its id free', async () => {
   const message = 'lacks:a and lacks:b have the currency JPY, but the payment named none (set currency to "JPY", and send it again; its id is still free)';
   await assert.rejects(bank.transfer({ ...payment, txId: 'lacks' }), { name: 'CurrencyMismatchError', message });
   await assert.rejects(bank.submit({ txId: 'lacks', legs: [legs.transfer(payment)] }), { name: 'CurrencyMismatchError', message });
+  await bank.createAccount('lacks:euros');
+  await assert.rejects(bank.spend({ ...payment, from: { prefix: 'lacks:' }, txId: 'lacks' }), { name: 'CurrencyMismatchError', message });
   const [row] = await bank.transferMany([{ ...payment, txId: 'lacks' }]);
   assert.equal(row!.error?.metadata['needed_currency'], 'JPY');
   assert.equal((await bank.transfer({ ...payment, txId: 'lacks', currency: 'JPY' })).repeated, false);
