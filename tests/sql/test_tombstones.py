@@ -6,7 +6,6 @@ import pytest
 
 from bankd import errors
 from bankd.errors import Code, Refusal
-from bankd.sql.core import tombstones
 from bankd.sql.core.bank import Bank
 from tests.sql.apps import move, once
 
@@ -33,12 +32,13 @@ def test_follow_up_without_the_id_prefix_is_refused_unless_an_admin_has_sent_it(
     assert [*app.states()] == ["t-a", "t-a:fee", "sent"]
 
 
-def test_entry_that_lacks_its_currency_is_refused_and_its_id_is_used_up(app, ledger):
+def test_entry_that_lacks_its_currency_is_refused_and_asks_for_a_new_id(app, ledger):
     """The bank leaves such an id free, but an entry cannot be corrected."""
     ledger.add_currency("JPY", exponent=0)
     for name in "yen", "desk":
         ledger.create_account(name, currency="JPY")
-    with pytest.raises(errors.CurrencyMismatch, match='set currency to "JPY", and use a new id'):
+    with pytest.raises(errors.CurrencyMismatch, match='set currency to "JPY", and use a new id') as refused:
         app.pay("order", move("yen", "desk", 1))
-    assert app.states() == {"order": "refused"}
-    assert tombstones.error_in(ledger.get_transaction("order")).reason == "CURRENCY_MISMATCH"
+    assert "needed_currency" not in refused.value.metadata
+    assert (app.states(), ledger.get_transaction("order")) == ({"order": "refused"}, None)
+    assert app.outbox.check().ok

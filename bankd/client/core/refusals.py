@@ -119,8 +119,10 @@ def reworded(error: BankError, text: RefusalText, facts: Mapping[str, str]) -> B
 
 
 def with_used_id(error: BankError) -> BankError:
-    """Reword a refusal that has left its id free, for a caller that uses the id up by itself."""
-    return reworded(error, attrs.evolve(text_of(error), retry="use a new id"), {})
+    """Reword a refusal that has left its id free, for a caller that cannot correct the payment under that id."""
+    text = attrs.evolve(text_of(error), retry="use a new id")
+    metadata = {key: value for key, value in error.metadata.items() if key != "needed_currency"}
+    return keep_text(to_error(attrs.evolve(error.refusal, message=str(text), metadata=metadata)), text)
 
 
 def _advice(row: Transfer, reason: Reason) -> str:
