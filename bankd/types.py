@@ -103,6 +103,8 @@ class Reason(StrEnum):
 
     The enum is open. An error may have a reason that is not listed, such as a detail of an invalid request, or one that
     a newer node has sent. That is a `Reason` too. Compare it with a string.
+
+    A result's `reason` is None if the ledger has not decided, as after OUTCOME_UNKNOWN. Then read `error.reason`.
     """
 
     number: int  # what a row of the history stores for this reason, or 0 if the ledger never records it

@@ -216,7 +216,7 @@ class TurnoverOperations(Client, Protocol):
         period = _period(month, since, until, timezone)
         if token := page_start(page_token):
             token_index, after = _position_of(token)
-            if at_index and token_index > at_index:
+            if at_index and token_index > whole("at_index", at_index):
                 raise ValueError(f"this page_token belongs to the log index {token_index}, which is after at_index")
             at_index = token_index
         has_beginning = month is not None or since is not None

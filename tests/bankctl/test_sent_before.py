@@ -1,9 +1,7 @@
 """Copies of a bank, and cells such as `'@ann` and `ann `, which are hashed in another form than they are sent."""
 
-import csv
 import json
 from hashlib import sha256
-from io import StringIO
 
 import pytest
 
@@ -74,14 +72,14 @@ def test_a_file_that_was_sent_without_its_marked_memos_is_recognised(ask, bank):
     assert (ask(SEND, stdin=content).exit, balances(bank)["acct2"]) == (Exit.USAGE, 100)
 
 
-def test_an_export_with_an_unmarked_at_sign_is_continued(ask, bank, tmp_path):
+def test_an_export_with_an_unmarked_at_sign_is_refused_and_stays_as_it_is(ask, bank, tmp_path):
     file = tmp_path / "history.csv"
     bank.transfer("acct1", "acct2", 1, memo="@ann")
     ask(f"export {file}")
     file.write_text(file.read_text().replace("'@ann", "@ann"))
     bank.transfer("acct1", "acct2", 1, memo="@bob")
-    assert ask(f"export {file}").exit is Exit.OK
-    assert [row["memo"] for row in csv.DictReader(StringIO(file.read_text()))][-2:] == ["@ann", "'@bob"]
+    before = file.read_text()
+    assert (ask(f"export {file}").exit, file.read_text()) == (Exit.USAGE, before)
 
 
 # Copies

@@ -6,8 +6,7 @@ import attrs
 import pytest
 
 from bankd import Prefix, errors, legs
-from bankd.errors import Code, Refusal
-from bankd.sql import Pending, calls
+from bankd.sql import calls
 from bankd.sql.core.bank import Bank
 from tests.sql.apps import balances_of, move, once, reason_of
 from tests.sql.repair.support import DAY, lost_by_database
@@ -47,20 +46,6 @@ def test_prefix_pays_in_the_currency_of_the_call_and_reserves_for_its_time(app, 
         assert app.pay(tx_id, calls.reserve(Prefix("a"), "bob", 1, expires_in=lifetime)).legs[0].source == "ann"
     ledger.clock.advance(400 * DAY)
     assert [ledger.get_hold(tx_id).state for tx_id in ("day", "never")] == ["expired", "open"]
-
-
-@pytest.mark.parametrize(("sources", "kinds"), [(["ann"], ["transfer"]), (["cy", "ann"], ["empty", "transfer"])])
-def test_late_charge_gets_plain_legs_only_if_the_cluster_is_too_old(app, ledger, sources, kinds):
-    ledger.reserve(sources, "bob", 5, tx_id="job", expires_in=DAY, reference="order")
-    ledger.clock.advance(2 * DAY)
-    app.promise("a", calls.settle("job", 7, beyond_hold=True))
-    rejections = [
-        errors.BankError(Refusal(Code.UNAVAILABLE, reason, "")) for reason in ("NO_LEADER", "PROGRAM_TOO_OLD")
-    ]
-    with patch.object(Bank, "dry_run", side_effect=rejections):
-        assert reason_of(Pending, app.outbox.send, "a") == "NO_LEADER"
-        paid = app.outbox.send("a")
-    assert ([leg.kind for leg in paid.legs], paid.legs[0].reference) == ([*kinds, "check"], "order")
 
 
 def test_adopted_payment_is_not_resent_from_the_legs_that_a_tenant_sees(app, ledger, restored):

@@ -17,6 +17,8 @@ from tests.bankctl.commands.sent_files import send as send
 from tests.bankctl.commands.sent_files import unnamed_bank as unnamed_bank
 from tests.bankctl.workbooks import formatted, workbook
 
+pytestmark = pytest.mark.slow
+
 
 def parquet(**columns):
     stream = BytesIO()

@@ -24,7 +24,7 @@ def seeds():
     token = page_token.encode_token(QUERY, Position(9, 7, 3))
     bare = [token, page_token.encode_position(ChangePosition(4182, 3))]
     suffixed = [page_token.join_suffix(text, page_token.encode_suffix(Mark(5, 10**12))) for text in bare]
-    cursor = Cursor(Stage.BY_TEXT, 9, 1, 2, 3, 4, token, "order-1", token, 5).encode(SELECTION)
+    cursor = Cursor(Stage.BY_TEXT, 9, 1, 2, 3, token, "order-1", token, 5).encode(SELECTION)
     of_the_api = next_of(
         PATH, {"account": ["é"], "limit": ["5"]}, HoldsPage(holds=(), next_after="h#1", index=9, age_ms=0)
     )
