@@ -215,7 +215,12 @@ def test_record_has_the_stored_format(send, bank):
     rows = ["a|0|club|coach|1|||||", "b|1|club|hall|420|m|r||2026-11-30|", "b|2|club|coach|180|||||"]
     digest = sha256("".join(f"{row}\n" for row in rows).replace("|", "\0").encode()).hexdigest()[:32]
     [row] = bank.get_transaction("batch-id:nov").legs
-    assert (row.kind, row.source, row.memo) == ("check", "club", f"payment list {digest}")
+    assert (row.kind, row.source, row.memo, row.reference) == ("check", "club", f"payment list {digest}", "")
+
+
+def test_record_has_the_digest_of_the_computed_ids_as_its_reference(send, bank):
+    send(LIST)
+    assert f"batch-nov-{bank.get_transaction('batch-id:nov').legs[0].reference}" == LIST_IDS
 
 
 # After the dry run
@@ -332,6 +337,48 @@ def test_two_files_that_share_a_batch_id_without_a_marker_both_go_on_and_no_thir
     assert [send(file).exit for file in (LIST, OTHER_LIST, LIST, OTHER_LIST)] == [Exit.OK] * 4
     assert send(OTHER_LIST.replace("2.00", "3.00")).exit is Exit.ID_CONFLICT
     assert got(bank) == [181_00, 422_00, 35_00]
+
+
+@pytest.mark.parametrize("is_sorted", [False, True])
+def test_file_that_was_begun_after_the_marker_of_another_list_goes_on(send, bank, is_sorted):
+    send(LIST)
+    file = "from,to,amount\nclub,hall,2.00\nclub,coach,1.00\n" if is_sorted else OTHER_LIST
+    assert send(file).exit is Exit.ID_CONFLICT, "it is not begun yet"
+    pay_first_row(bank, OTHER_IDS, 1_00)
+    assert "already paid: 1.00" in send(file, "--batch-id nov --dry-run").err
+    assert [send(one).exit for one in (file, file, LIST)] == [Exit.OK] * 3
+    assert send(OTHER_LIST.replace("2.00", "3.00")).exit is Exit.ID_CONFLICT
+    assert got(bank) == [181_00, 422_00, 35_00]
+
+
+@pytest.mark.parametrize(
+    "other",
+    [
+        LIST.replace("35.00", "53.00"),
+        "from,to,amount,value_date\nclub,coach,180.00,\nclub,hall,420.00,\nclub,referee,35.00,2026-11-30\n",
+        "from,to,amount,labels\nclub,coach,180.00,\nclub,hall,420.00,\nclub,referee,35.00,k=v\n",
+    ],
+    ids=["other ids", "same ids and a value date", "same ids and a label"],
+)
+@pytest.mark.usefixtures("two_by_two")
+def test_loser_of_a_race_does_not_go_on_with_the_half_paid_list_of_the_winner(ask, send, bank, server, other):
+    def pay_half():
+        at_write(server, 3, lambda: server.script(STOP))
+        ask("batch - --format csv --batch-id nov", stdin=other.encode())
+
+    at_write(server, 1, pay_half)
+    for _in_the_race_and_later in range(2):
+        ran = send(LIST)
+        assert (ran.exit, "BATCH_ID_USED" in ran.err, got(bank)) == (Exit.ID_CONFLICT, True, [180_00, 420_00, 0])
+    assert send(other).exit is Exit.OK
+
+
+def test_marker_without_a_reference_refuses_a_list_that_differs_from_the_rows_under_its_ids(send, bank):
+    bank.submit([legs.check("club", balance_min=NO_FLOOR, memo=f"payment list {'0' * 32}")], tx_id="batch-id:nov")
+    pay_first_row(bank, LIST_IDS)
+    bank.submit([legs.transfer("club", "hall", 420_00, value_date="2026-11-30")], tx_id=f"{LIST_IDS}-2")
+    ran = send(LIST)
+    assert (ran.exit, "BATCH_ID_USED" in ran.err, got(bank)) == (Exit.ID_CONFLICT, True, [180_00, 420_00, 0])
 
 
 def test_edited_file_without_a_marker_is_refused_under_its_own_id_prefix(send, bank):

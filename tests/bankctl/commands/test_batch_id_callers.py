@@ -19,6 +19,9 @@ LIMITS = {  # Each teller has accounts that begin with its name and a colon.
     },
     "pooled": 'accounts = ["pool"]\nprefixes = ["pooled:"]\nread_prefixes = ["pooled:"]',
     "granter": 'accounts = ["pool"]\nread_prefixes = ["granter:"]',
+    "begun": 'accounts = ["pool"]\nread_prefixes = ["begun:"]',
+    "advised": 'accounts = ["pool"]\nread_prefixes = ["advised:", "pool"]',
+    "second": 'prefixes = ["second:"]\nread_prefixes = ["second:"]',
     "job": 'prefixes = ["job:"]',
     "clerk": 'accounts = ["clerk:club"]',
 }
@@ -89,6 +92,33 @@ def test_tenant_without_an_account_that_it_may_both_read_and_pay_from_is_told_so
     ran = send("granter", list_of("granter", "pool"), "--batch-id grants")
     assert (ran.exit, got(bank, "granter:")) == (Exit.NOT_ALLOWED, NOTHING)
     assert "--batch-id needs an account of the file that this caller may both read and pay from" in ran.err
+    assert "ask an operator to add 'pool' to the caller's read_prefixes" in ran.err
+
+
+def test_tenant_that_may_read_its_payer_as_advised_records_the_list(send, bank):
+    assert (send("advised", list_of("advised", "pool"), "--batch-id advised").exit, got(bank, "advised:")) == (0, ONCE)
+
+
+def pay_first_row(send, bank, name, payer, batch_id):
+    """Pay the first row of a tenant's list under its computed id, and write no marker."""
+    tx_id = send(name, list_of(name, payer), f"--batch-id {batch_id} --dry-run").lines[1].rpartition(" id ")[2]
+    bank.transfer(payer, f"{name}:coach", 180_00, tx_id=tx_id)
+
+
+def test_tenant_that_cannot_record_a_list_goes_on_with_a_begun_file_and_with_no_other(send, bank):
+    pay_first_row(send, bank, "begun", "pool", "begun")
+    file = list_of("begun", "pool")
+    for _half_paid_and_paid in range(2):
+        assert send("begun", file.replace("35.00", "53.00"), "--batch-id begun").exit is Exit.ID_CONFLICT
+        assert send("begun", file, "--batch-id begun-b").exit is Exit.NOT_ALLOWED
+        assert (send("begun", file, "--batch-id begun").exit, got(bank, "begun:")) == (Exit.OK, ONCE)
+
+
+def test_tenant_goes_on_with_a_begun_file_beside_a_marker_that_it_may_not_see(send, bank):
+    send("admin", "from,to,amount\npool,clerk:club,1.00\n", "--batch-id second")
+    assert send("second", list_of("second"), "--batch-id second").exit is Exit.ID_CONFLICT
+    pay_first_row(send, bank, "second", "second:club", "second")
+    assert (send("second", list_of("second"), "--batch-id second").exit, got(bank, "second:")) == (Exit.OK, ONCE)
 
 
 def test_caller_that_may_not_pay_every_row_leaves_the_id_free(send, bank):
