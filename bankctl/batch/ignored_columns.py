@@ -2,9 +2,13 @@
 
 The HASHED columns, such as `memo`, go into the computed ids. Without one of them, all rows would get new ids, and be
 paid again. So this module parses the file with each choice of these columns, and looks up the resulting ids.
+
+The earlier run may have ignored other HASHED columns instead, so each choice is also tried without those. There are
+four HASHED columns, so that makes at most 15 sets of ids, however many columns the file has.
 """
 
 from collections.abc import Sequence
+from typing import NoReturn
 
 import attrs
 
@@ -14,7 +18,7 @@ from bankctl.batch.layout import BatchInvalid
 from bankctl.batch.ledger import Records
 from bankctl.batch.payment import Payment
 from bankctl.batch.payment_file import read_batch
-from bankctl.batch.sent_before import Spelling, plurals, refuse, subsets_of
+from bankctl.batch.sent_before import Spelling, hashed_columns, plurals, refuse, subsets_of
 from bankctl.batch.source.table import Source
 
 
@@ -26,15 +30,33 @@ def refuse_ignored_columns(payments: Sequence[Payment], source: Source, batch_id
         return
     own = Ids(as_hashed(payments), batch_id)
     for columns in subsets_of(ignored_hashed):
-        naming = attrs.evolve(source.naming, ignored=[name for name in ignored if name not in columns])
-        try:
-            rows = as_hashed(read_batch(attrs.evolve(source, naming=naming)))
-        except BatchInvalid:  # An invalid file was never sent.
+        still_ignored = [name for name in ignored if name not in columns]
+        rows = _read_without(source, still_ignored)
+        unread: tuple[str, ...] = ()
+        if not rows and "transaction" in columns:  # The labels of its legs may conflict, and have been ignored then.
+            unread = ("labels",)
+            rows = _read_without(source, [*still_ignored, *unread])
+        filled = hashed_columns(rows)
+        if not set(columns).issubset(filled):  # Empty columns change no id, so another choice covers this one.
             continue
-        earlier = Ids(rows, batch_id)
-        if earlier.first_row_ids() == own.first_row_ids():  # The columns are empty.
-            continue
-        # A file that was also started without the columns may be resumed.
-        if earlier.was_started(ledger) and not own.was_started(ledger):
-            resume_hint = f"leave {','.join(columns)} out of --ignore"
-            refuse(Spelling(rows, earlier), columns, f"with its {plurals(columns)}", resume_hint)
+        for without in [(), *subsets_of([name for name in filled if name not in columns])]:
+            earlier = Ids(rows, batch_id, without=without)
+            # A file that was also started with the present --ignore may be resumed.
+            if earlier.was_started(ledger) and not own.was_started(ledger):
+                _refuse(Spelling(rows, earlier), columns, [*without, *unread])
+
+
+def _read_without(source: Source, ignored: Sequence[str]) -> list[Payment]:
+    """Return the rows as they are hashed with this --ignore. An invalid file was never sent, so it has none."""
+    try:
+        return as_hashed(read_batch(attrs.evolve(source, naming=attrs.evolve(source.naming, ignored=ignored))))
+    except BatchInvalid:
+        return []
+
+
+def _refuse(sent: Spelling, columns: Sequence[str], without: Sequence[str]) -> NoReturn:
+    how, resume_hint = f"with its {plurals(columns)}", f"leave {','.join(columns)} out of --ignore"
+    if without:
+        how += f", and without its {plurals(without)}"
+        resume_hint += f", and add --ignore {','.join(without)}"
+    refuse(sent, columns, how, resume_hint)

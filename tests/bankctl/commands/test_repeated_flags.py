@@ -2,6 +2,7 @@
 
 import re
 import shlex
+from itertools import combinations, permutations
 
 import pytest
 
@@ -103,6 +104,36 @@ def test_the_refusal_names_the_ignored_columns_that_the_file_was_sent_with(send,
     hashed = ["memo", "reference", "transaction"]
     send(WITHOUT_IDS, f"--ignore note,{','.join(name for name in hashed if name not in kept)}".rstrip(","))
     assert f"leave {kept} out of --ignore;" in send(WITHOUT_IDS, f"--ignore note,{','.join(hashed)}").err
+
+
+CHOICES = [",".join(names) for count in range(4) for names in combinations(("memo", "reference", "transaction"), count)]
+
+
+@pytest.mark.parametrize(("first", "second"), [*permutations(CHOICES, 2)])
+def test_a_file_is_refused_with_any_other_ignore_and_the_advice_continues_it(send, bank, first, second):
+    def send_without(columns):
+        return send(WITHOUT_IDS, f"--ignore {','.join(['note', 'labels', *filter(None, columns)])}")
+
+    assert send_without([first]).exit is Exit.OK
+    refused = send_without([second])
+    assert refused.exit is Exit.USAGE
+    restored = ",".join(re.findall(r"leave (\S+) out of --ignore", refused.err)).split(",")
+    added = re.findall(r"add --ignore ([\w,]+)", refused.err)
+    ran = send_without([*(name for name in second.split(",") if name not in restored), *added])
+    assert (ran.exit, bank.get_balance("acct2").balance) == (Exit.OK, 6_00)
+
+
+def test_another_file_is_paid_with_another_ignore(send, bank):
+    send(WITHOUT_IDS, "--ignore note,memo")
+    assert send(WITHOUT_IDS.replace("3.00", "0.50"), "--ignore note,reference").exit is Exit.OK
+    assert bank.get_balance("acct2").balance == 9_50
+
+
+def test_a_transaction_that_was_sent_without_its_conflicting_labels_is_not_paid_again_as_single_rows(send, bank):
+    content = "transaction,from,to,amount,labels\nt,acct1,acct2,1.00,k=a\nt,acct1,acct2,2.00,k=b\n"
+    assert send(content, "--ignore labels").exit is Exit.OK
+    assert "leave transaction out of --ignore, and add --ignore labels;" in send(content, "--ignore transaction").err
+    assert bank.get_balance("acct2").balance == 3_00
 
 
 def test_no_month_is_paid_again_without_its_value_dates(send, bank):
