@@ -489,7 +489,7 @@ def test_plain_text_and_callers_without_tokens_are_reported(cluster):
         "it can be read and changed on its way",
         "ok    tls       connections in plain text: n1 with n2, n3, 1 client; n2 with 2 clients",
         "warn  auth      n1 lets clients without a token do everything: "
-        "auth.required takes effect only after bankctl cluster upgrade",
+        "auth.required takes effect only after bankctl cluster upgrade, or with a newer bankd",
     ]
     cluster[1].security = attrs.evolve(ours, auth="off")
     assert "n2 lets clients without a token do everything: auth.tokens is not set" in ask(cluster, "cluster health").out
