@@ -238,7 +238,7 @@ folder of a bank, unless it has the extension of a configuration file, such as
 From an archive, the command needs room for the bank in TMPDIR. For a cluster
 of several nodes, first make one file with `bankctl backup extract`.
 
-The new cluster has the bank, the time and the cluster version of the backup.
+The new cluster has the bank and the time of the backup.
 Its members are those in cluster.bootstrap. Its id is derived from
 cluster.name, the members and the backup. If you restore two clusters from one
 backup, give them different names.
