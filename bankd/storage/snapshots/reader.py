@@ -73,6 +73,7 @@ class SnapshotReader:
         file: DiskFile | BytesFile,
         cluster_id: ClusterId | None,
         open_history: OpenHistory | None = None,
+        *,
         version_max: int = CLUSTER_VERSION_NEWEST,
     ) -> None:
         """Take over an open file; see `open`. With `cluster_id` None, a snapshot of any cluster is accepted."""

@@ -15,6 +15,8 @@ from bankctl.session.command_context import CommandContext
 from bankd.core.replica.refusals import snapshot_under_way
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import Code, Exit, Refusal
+from bankd.storage.snapshots.format import decode_header
+from bankd.storage.snapshots.reader import SnapshotReader
 from bankd.types import TimeNs
 from bankd.wire.methods import Method
 from tests.bankctl.harness import ask, bankctl
@@ -123,7 +125,8 @@ def test_a_backup_is_the_leaders_snapshot_byte_by_byte(cluster, tmp_path):
 def test_a_backup_that_is_too_new_to_verify_is_kept_with_a_warning(cluster, tmp_path, monkeypatch, target):
     monkeypatch.setattr(fake_server, "snapshot_of", partial(snapshot_of, cluster_version=CLUSTER_VERSION_NEWEST))
     with monkeypatch.context() as older:
-        older.setattr("bankd.storage.snapshots.format.CLUSTER_VERSION_NEWEST", CLUSTER_VERSION_NEWEST - 1)
+        older.setattr(decode_header, "__defaults__", (CLUSTER_VERSION_NEWEST - 1,))
+        older.setitem(SnapshotReader.__init__.__kwdefaults__, "version_max", CLUSTER_VERSION_NEWEST - 1)
         ran = ask(cluster, "snapshot save -q", target.format(tmp_path))
         again = ask(cluster, "snapshot save -o json --force", target.format(tmp_path))
     [kept] = tmp_path.iterdir()
