@@ -53,7 +53,7 @@ class PaymentOperations(Client, Protocol):
           that it refunded. Each word of `text` must be part of a memo or a reference, in upper or lower case. Without
           an `account`, a capture or a refund that matches only through its hold or its original payment may be listed
           out of order, on the page where the search reaches that hold or payment.
-        - `caller` sent the payment, or placed its hold at `since` or later.
+        - `caller` sent the payment, or placed its hold.
         - `state` is a `PaymentState`, such as "refunded", or a list of states. "captured" selects the captures among
           the paid ones. "refused", "nothing paid" and "committed" also select transactions that other lists leave out,
           such as an opening.
@@ -155,8 +155,9 @@ class PaymentOperations(Client, Protocol):
     ) -> UndoPlan:
         """Select payments as `list_payments` does, and make a dry run of paying them back. Nothing is recorded.
 
-        Select by `reference`, by `labels`, or by `caller` with `since`. Refunds are never selected. Check the plan's
-        `left_out`, `refused` and `other_months`, and then pass it to `undo`.
+        Select by `reference`, by `labels`, or by `caller` with `since`. Refunds are never selected, and `caller`
+        matches no hold before `since`. Check the plan's `left_out`, `refused` and `other_months`, and then pass it to
+        `undo`.
 
         A payment is paid back whole, even if only one of its legs has the `reference`. But if one of its legs has
         another reference, the payment is in `left_out`, and `matching_legs` has the `legs` for `reverse_transaction`.

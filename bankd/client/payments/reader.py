@@ -97,6 +97,8 @@ class PaymentReader(RowCache):
     async def read_with_follow_ups(self, rows: Sequence[Transfer], since_ns: int = 0) -> None:
         """Read these rows as `read` does, and also their `follow_ups`. Those before `since_ns` may be left out."""
         await self.read(rows)
+        if self._with_originals:
+            since_ns = 0  # A refund after `since_ns` may belong to a late capture before it.
         await self._read_late_captures(self._rows_of_all(rows), since_ns)
         captures = [capture for row in one_per_transaction(rows) for capture in self._all_captures(row)]
         await self.read(captures)

@@ -202,8 +202,10 @@ class RowSource:
         cursor.rows_done = max(cursor.rows_done - len(page.transfers), 0)
         if cursor.token:
             self._skip_to_open_hold(page.transfers, len(relevant))
-        elif cursor.stage is Stage.BY_TEXT and self.selection.since_ns and not texts.rarest.caller:
-            # Next come the captures and refunds of earlier matches. A search by caller has none, because it matches
+        elif (
+            cursor.stage is Stage.BY_TEXT and self.selection.since_ns and (self.with_refunds or not texts.rarest.caller)
+        ):
+            # Next come the captures and refunds of earlier matches. An undo by caller has none, because it matches
             # only rows in the period. If the text has no index, measure the period first, because even one page of
             # earlier matches may make the node scan 100,000 rows.
             next_stage = Stage.MEASURE_EARLIER if texts.are_indexed else Stage.MEASURE_PERIOD

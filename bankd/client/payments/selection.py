@@ -54,7 +54,8 @@ class Texts:
     labels: Mapping[str, str] = NO_FIELDS
     words: tuple[str, ...] = ()
     caller: str = ""
-    # `caller` matches only rows from this time on, so a capture does not match through a hold from before the period.
+    # `caller` matches only rows from this time on. An undo of what a caller did in a period must not refund the capture
+    # of a hold that the caller placed earlier.
     caller_since_ns: int = 0
 
     def __bool__(self) -> bool:
@@ -126,7 +127,7 @@ class Selection:
     where: Callable[[Payment], bool] | None = attrs.field(default=None, repr=False)
 
     @classmethod
-    def of(cls, account: TextLike | None, given: PaymentConditions) -> Self:
+    def of(cls, account: TextLike | None, given: PaymentConditions, *, for_undo: bool = False) -> Self:
         """Return the selection with these conditions. Raises TypeError, ValueError or InvalidArgument."""
         if unknown := given.keys() - PaymentConditions.__annotations__.keys():
             raise TypeError(f"a list of payments has no condition {min(unknown)!r}")
@@ -141,7 +142,8 @@ class Selection:
             labels=labels_of(packed_labels(given.get("labels"))),
             words=tuple(text("text", given.get("text", "")).split()),
             caller=text("caller", given.get("caller", "")),
-            caller_since_ns=since_ns,
+            # Without a caller, the time only goes into the checksum of a page token.
+            caller_since_ns=since_ns if for_undo or not given.get("caller") else 0,
         )
         selection = cls(
             texts,

@@ -1,0 +1,105 @@
+"""`since` and `until` only cut a list of payments, whatever its other conditions are."""
+
+from contextlib import ExitStack
+from random import Random
+
+import pytest
+
+from bankd.client import NO_FLOOR, SyncBankClient, legs
+from bankd.client.payments import row_source
+from bankd.client.rules.lines import KINDS_BY_STATE
+from bankd.server.auth.callers import TOKEN_BYTES, hash_token, make_token
+from tests.web.conftest import secured_node
+
+pytestmark = pytest.mark.slow
+
+ACCOUNTS = ["a:1", "a:2", "b:1"]
+RIGHTS = {"day": 'role = "admin"', "night": 'role = "admin"', "tenant": 'role = "reader"\nread_prefixes = ["a:"]'}
+TOKENS = {name: make_token(bytes([100 + number]) * TOKEN_BYTES) for number, name in enumerate(RIGHTS)}
+CONDITIONS = [
+    {},
+    {"reference": "R"},
+    {"labels": {"job": "7"}},
+    {"text": "tea"},
+    {"caller": "night"},
+    {"caller": "night", "text": "tea"},
+    {"amount": 8},
+    {"leg_amount": 2},
+    {"where": lambda payment: payment.refunded > 0},
+    {"reference": "R", "state": "refund"},
+    {"labels": {"job": "7"}, "state": "held"},
+    *({"state": state} for state in KINDS_BY_STATE),
+]
+
+
+@pytest.fixture
+def clients(tmp_path):
+    callers = [f'[{name}]\n{RIGHTS[name]}\ntoken = "{hash_token(TOKENS[name])}"\n' for name in RIGHTS]
+    with secured_node(tmp_path, "".join(callers)) as url, ExitStack() as stack:
+        day, night, tenant = [stack.enter_context(SyncBankClient.from_url(url, token=one)) for one in TOKENS.values()]
+        day.submit([legs.open(name, floor=NO_FLOOR) for name in ACCOUNTS])
+        yield day, night, tenant
+
+
+def write_purchases(banks, random):
+    """Write purchases whose steps are far apart. Only the first step of each has texts. Return the times of all."""
+
+    def purchase(steps):
+        source, target = random.sample(ACCOUNTS, 2)
+        pair = {"source": source, "target": target}
+        texts = {"memo": "tea", "reference": "R", "labels": {"job": "7"}} if random.random() < 0.8 else {}
+        first = (legs.transfer if steps[0] == "pay" else legs.hold)(source, target, 8)
+        fee = [legs.transfer(source, target, 1)] * random.randrange(2)
+        charge = hold = (yield [first, *fee], texts).legs[0]
+        for step in steps[1:]:
+            if step == "release":
+                yield [legs.release(hold.tx_id, **pair)], {}
+            elif step == "refund":
+                yield [legs.transfer(target, source, 2, reverses=charge.tx_id)], {}
+            else:
+                capture = legs.capture(hold.tx_id, 2, final=step != "part", beyond_hold=step == "late", **pair)
+                charge = (yield [capture, *fee], {}).legs[0]
+
+    stories = ["pay refund", "hold part refund", "hold capture refund refund", "hold release", "hold"]
+    stories += ["hold release late refund", "hold capture late refund"] * 2
+    purchases = [purchase(story.split()) for story in stories]
+    next_steps, times_ns = {one: next(one) for one in purchases}, []
+    while next_steps:
+        one = random.choice([*next_steps])
+        steps, texts = next_steps.pop(one)
+        done = random.choice(banks).try_submit(steps, **texts)
+        times_ns.append(done.time_ns)
+        try:
+            next_steps[one] = one.send(done)
+        except StopIteration:
+            continue
+    return times_ns
+
+
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.seeds) for seed in (1, 2, 3))])
+def test_a_period_has_the_payments_of_the_whole_list_that_were_recorded_in_it(clients, seed, monkeypatch):
+    if seed % 2:  # The period is then the shorter list for a text, and not the matches before it.
+        monkeypatch.setattr(row_source, "STEP_EARLIER_ROWS", 1)
+        monkeypatch.setattr(row_source, "FIRST_STEP_EARLIER_ROWS", 1)
+    day, night, tenant = clients
+    random = Random(seed)
+    times_ns = write_purchases([day, night], random)
+    views = [(day, {}), (day, {"account": "a:1"}), (day, {"prefix": "a:"}), (tenant, {"prefix": "a:"})]
+    for bank, scope in views:
+        for conditions in CONDITIONS:
+            whole = sorted((line.time_ns, line.tx_id) for line in bank.iter_payments(**scope, **conditions))
+            for since in times_ns[random.randrange(6) :: 6]:
+                until = random.choice([None, None, random.choice([at for at in times_ns if at >= since]) + 1])
+                found = bank.iter_payments(**scope, **conditions, since=since, until=until)
+                expected = [line for line in whole if since <= line[0] < (until or times_ns[-1] + 1)]
+                assert sorted((line.time_ns, line.tx_id) for line in found) == expected, (scope, conditions)
+
+
+def test_an_undo_by_caller_leaves_the_capture_of_a_hold_that_the_caller_placed_before_the_period(clients):
+    day, night, _ = clients
+    hold = night.hold("a:1", "b:1", 8)
+    since = night.transfer("a:1", "b:1", 1, tx_id="mistake").time_ns
+    day.capture(hold, tx_id="bill")
+    assert {line.tx_id for line in day.iter_payments(caller="night", since=since)} == {"bill", "mistake"}
+    plan = day.plan_undo(caller="night", since=since, holds=True)
+    assert ([line.tx_id for line in plan.payments], plan.left_out) == (["mistake"], ())
