@@ -9,14 +9,16 @@ from contextlib import suppress
 from typing import Final
 
 from bankctl.errors import CommandFailed
-from bankctl.ledger.lookups import ONE_BY_ONE_MAX, Lookups
+from bankctl.ledger.lookups import ONE_BY_ONE_MAX
 from bankctl.ledger.rows import money_of
 from bankctl.printing.columns import currency_values, to_the_millisecond
 from bankctl.printing.limits import limit_text, use_text
 from bankctl.session.command_context import CommandContext
 from bankd.client import Transaction, Transfer
-from bankd.client.toolkit.causes import BY_SETTINGS, NOTHING_KNOWN, Background, Wording
-from bankd.errors import BankError, InsufficientFunds
+from bankd.client.toolkit.blocking import run_blocking
+from bankd.client.toolkit.causes import NOTHING_KNOWN, Background, Wording
+from bankd.client.toolkit.past import read_background, read_settings
+from bankd.errors import InsufficientFunds
 from bankd.types import LEGS_MAX, Reason
 
 LOOK_S: Final = 1.0  # the default timeout of a lookup that only adds detail; if it fails, the result is still printed
@@ -29,6 +31,7 @@ _WORDING: Final = Wording(
 )
 cause: Final = _WORDING.cause  # says why a row was refused
 hold_fate: Final = _WORDING.hold_fate  # says whether a hold is still open, or how it ended
+held_text: Final = _WORDING.held
 overdraft: Final = _WORDING.overdraft
 
 
@@ -49,13 +52,9 @@ def expired_source_notes(context: CommandContext, transaction: Transaction) -> l
         return []
     chain_start = max([position for position, leg in enumerate(legs) if not leg.continues], default=0)
     names = dict.fromkeys([leg.source for leg in legs[chain_start:][:ONE_BY_ONE_MAX]])
-    with suppress(BankError, CommandFailed):
-        found = Lookups(context, limit_s=LOOK_S).settings(names, at_least=transaction.index)
-        accounts = Background.of_accounts(refused, found).accounts
-        expired = [
-            account for account in accounts if account.spend_until_ns and account.spend_until_ns <= transaction.time_ns
-        ]
-        return [_WORDING.expiry(account.account, account) for account in expired]
+    with suppress(CommandFailed):
+        accounts = run_blocking(read_settings(context.bank, names, refused, lambda: context.left_s() or LOOK_S))
+        return [_WORDING.expiry(one.account, one) for one in accounts if one.has_expired(transaction.time_ns)]
     return []
 
 
@@ -75,14 +74,7 @@ def unusable_funds_notes(transaction: Transaction) -> list[str]:
 
 
 def find_background(context: CommandContext, transfer: Transfer) -> Background:
-    """Look up the hold or the account settings that may explain a refusal. Return NOTHING_KNOWN on failure."""
-    lookups = Lookups(context, limit_s=LOOK_S)
-    with suppress(BankError, CommandFailed):
-        if transfer.reason is Reason.HOLD_NOT_OPEN:
-            hold = lookups.hold(transfer.hold, at_least=transfer.index)
-            return Background(hold=hold, has_no_hold=hold is None)
-        if transfer.reason in BY_SETTINGS:
-            return Background.of_accounts(
-                transfer, lookups.settings((transfer.source, transfer.target), at_least=transfer.index)
-            )
+    """Look up the hold or the past accounts that may explain a refusal. Return NOTHING_KNOWN on failure."""
+    with suppress(CommandFailed):
+        return run_blocking(read_background(context.bank, transfer, lambda: context.left_s() or LOOK_S))
     return NOTHING_KNOWN

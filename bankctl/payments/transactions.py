@@ -199,7 +199,7 @@ def refusal(context: CommandContext, transaction: Transaction, *, is_repeated: b
 def advice(leg: Transfer, background: Background) -> str:
     """Return the end of the hint for a transaction that was refused because of this leg."""
     again = ", so use a new id to try again"
-    account = background.account(leg.source)
+    funds = background.funds
     match leg.reason:
         case Reason.HOLD_NOT_OPEN:  # a new id would not help
             return f"; see: {shell_command('bankctl hold show', leg.hold)}"
@@ -211,7 +211,7 @@ def advice(leg: Transfer, background: Background) -> str:
             return f"{again}; bankctl account close takes ended credit with --sweep-expired"
         case Reason.ACCOUNT_EXPIRED:
             return f"{again}; {how_to_extend(leg.source)}"
-        case Reason.ACCOUNT_NOT_EMPTY if account and (account.held or account.incoming):
+        case Reason.ACCOUNT_NOT_EMPTY if funds and (funds.held or funds.incoming):
             return f"{again}; see: {shell_command('bankctl hold list', leg.source)}"
         case _:
             return again

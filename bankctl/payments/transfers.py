@@ -10,7 +10,7 @@ from typing import Final
 import attrs
 
 from bankctl.errors import CommandFailed, Failure, failure_of
-from bankctl.ledger.causes import LOOK_S, cause, find_background, hold_fate, overdraft
+from bankctl.ledger.causes import LOOK_S, cause, find_background, held_text, hold_fate, overdraft
 from bankctl.ledger.lookups import Lookups
 from bankctl.ledger.outcomes import STATUS, action, named_values, optional_columns, outcome, row_of
 from bankctl.ledger.rows import (
@@ -156,8 +156,8 @@ def lack_of_funds(result: Transfer, background: Background) -> str:
     has = money_of(result, result.error.available)
     needed = money_of(result, result.error.needed)
     up_to = "up to " if "needed_is_max" in result.error.metadata else ""
-    source = background.account(result.source)
-    held = f"; {money_of(source, source.held)} is held" if source and source.held else ""
+    source = background.funds
+    held = f"; {held_text(result, source)} is held" if source and source.held else ""
     beyond = " beyond the hold" if result.beyond else ""
     return f"{result.source} has {has}{beside_balance(source)}, {up_to}{needed} needed{beyond}{held}{overdraft(result)}"
 

@@ -113,7 +113,8 @@ def _show_plan(context: CommandContext, make_plan: Callable[[], RefundPlan]) -> 
         code = error.metadata.get("currency")
         exponent = Currencies(context).named(code).exponent if code else None
         source = None
-        if isinstance(error, InsufficientFunds) and "available" in error.metadata:
+        # Today's account does not explain a refusal that was recorded earlier.
+        if isinstance(error, InsufficientFunds) and "available" in error.metadata and not is_repeated(error):
             with suppress(BankError, CommandFailed):  # The refusal stands without this detail.
                 source = context.bank.get_account(error.metadata["from"], timeout_s=context.at_most_s(LOOK_S))
         # A hold or a floor can make the funds of the source differ from its balance.

@@ -193,7 +193,7 @@ class HoldOperations(Client, Protocol):
         return done
 
     async def get_hold(
-        self,
+        self: Client,
         hold_id: Hold | Transfer | Transaction | TextLike,
         *,
         read: ReadMode | None = None,

@@ -1,20 +1,21 @@
 """Explain to a person why the ledger refused a transfer or a leg, in the same words for bankctl and the web console.
 
 `Wording.cause` is the entry point, and returns a text such as "bob had room for 3.00 below its ceiling". A refusal
-stays recorded, so the text is in the past tense. `done` is always the refused row. This module does no I/O: callers
-read the accounts or the hold, and pass them as the `Background`.
+stays recorded, so the text is in the past tense. `done` is always the refused row. This module does no I/O: past.py
+reads the `Background`, which has the accounts as they were at the refusal.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Final, Self
 
 import attrs
 
 from bankd.base.text.refusal_text import text_of
-from bankd.client import Account, Hold, Transfer
+from bankd.client import NEVER, Account, Hold, Transfer
 from bankd.client.core.refusals import may_be_in_chain
 from bankd.client.rules.rows import transaction_id
+from bankd.client.toolkit.arguments import moment
 from bankd.errors import VelocityExceeded
 from bankd.types import (
     CALLER_HOLDS_FEW,
@@ -31,15 +32,6 @@ from bankd.types import (
 )
 from bankd.values.velocity_limits import Limit, LimitUse
 
-# The refusals that the settings of an account can explain.
-BY_SETTINGS: Final = (
-    Reason.INSUFFICIENT_FUNDS,
-    Reason.ACCOUNT_CLOSED,
-    Reason.CURRENCY_MISMATCH,
-    Reason.ACCOUNT_FROZEN,
-    Reason.ACCOUNT_NOT_EMPTY,
-    Reason.ACCOUNT_EXPIRED,
-)
 # The messages for a tenant, which may not see the amounts of other accounts.
 WITHOUT_FIGURES: Final[Mapping[Reason | None, str]] = {
     Reason.INSUFFICIENT_FUNDS: "{source} had too little",
@@ -49,23 +41,52 @@ WITHOUT_FIGURES: Final[Mapping[Reason | None, str]] = {
 
 
 @attrs.frozen
+class Settings:
+    """The settings of an account that can explain a refusal. The defaults are those of a new account."""
+
+    account: str
+    currency: str
+    state: AccountState = AccountState.OPEN
+    floor: int = 0
+    spend_until_ns: int | None = None
+
+    def after(self, row: Transfer) -> Self:
+        """Return the settings after an `open` or an `update`."""
+        changes = {name: row.settings[name] for name in ("state", "floor") if name in row.settings}
+        if (end := row.settings.get("spend_until")) is not None:
+            changes["spend_until_ns"] = None if end is NEVER else moment("spend_until", end)
+        return attrs.evolve(self, **changes)
+
+    def has_expired(self, time_ns: int) -> bool:
+        return self.spend_until_ns is not None and self.spend_until_ns <= time_ns
+
+
+@attrs.frozen
+class Funds:
+    """The money of a refused row's source. If the row had nothing available, `held` is a lower bound."""
+
+    currency: str
+    exponent: int
+    balance: int
+    held: int
+    floor: int = 0  # only with INSUFFICIENT_FUNDS
+    incoming: int = 0  # only with ACCOUNT_NOT_EMPTY, like `velocity`
+    velocity: Sequence[LimitUse] = ()
+
+
+@attrs.frozen
 class Background:
     """What was looked up to explain a refusal.
 
-    `accounts` are the row's accounts whose settings have not changed since the refusal. `has_no_hold` says that the
-    row's hold does not exist.
+    `accounts` and `funds` are as of the refusal. `has_no_hold` says that the row's hold does not exist.
     """
 
-    accounts: Sequence[Account] = ()
+    accounts: Sequence[Settings] = ()
+    funds: Funds | None = None
     hold: Hold | None = None
     has_no_hold: bool = False
 
-    @classmethod
-    def of_accounts(cls, done: Transfer, accounts: Iterable[Account]) -> Self:
-        """Keep those of a row's accounts that have not been updated since."""
-        return cls([account for account in accounts if account.updated_index < done.index])
-
-    def account(self, name: str) -> Account | None:
+    def account(self, name: str) -> Settings | None:
         return next((one for one in self.accounts if one.account == name), None)
 
 
@@ -79,9 +100,9 @@ class Wording:
     `money`, `limit` and `use` take the currency from their first argument.
     """
 
-    money: Callable[[Transfer | Account, int], str]
-    limit: Callable[[Transfer | Account, Limit], str]
-    use: Callable[[Account, LimitUse], str]  # a limit, with what is used of it
+    money: Callable[[Transfer, int], str]
+    limit: Callable[[Transfer, Limit], str]
+    use: Callable[[Transfer, LimitUse], str]  # a limit, with what is used of it
     time: Callable[[int], str]
 
     def cause(self, done: Transfer, known: Background = NOTHING_KNOWN) -> str:
@@ -89,8 +110,8 @@ class Wording:
 
         If earlier legs of the transaction may have changed a figure, the text begins by saying so.
         """
-        moment = "" if done.error is None else text_of(done.error).moment
-        return moment + self._cause_by_reason(done, known)
+        when = "" if done.error is None else text_of(done.error).moment
+        return when + self._cause_by_reason(done, known)
 
     def _cause_by_reason(self, done: Transfer, known: Background) -> str:
         """Return the text for the row's reason.
@@ -106,7 +127,7 @@ class Wording:
         if done.reason is Reason.HOLD_NOT_OPEN:
             return f"hold {done.hold} {self._why_not_open(done, known)}"
         if done.reason is Reason.ACCOUNT_NOT_EMPTY:
-            return self._why_not_empty(source, known.account(source))
+            return self._why_not_empty(done, known.funds)
         if done.reason is Reason.ACCOUNT_EXPIRED:
             return self.expiry(source, known.account(source))
         if done.left_over:
@@ -122,7 +143,7 @@ class Wording:
             beyond = self.money(done, done.beyond)
             return f"{source} had {available} available for the {beyond} beyond the hold{self.overdraft(done)}"
         if done.reason is Reason.INSUFFICIENT_FUNDS:
-            return f"{source} had {available}{beside_balance(known.account(done.source))}{self.overdraft(done)}"
+            return f"{source} had {available}{self._beside_balance(done, known.funds)}{self.overdraft(done)}"
         if done.reason is Reason.INVALID_REVERSAL and done.available:
             return f"{available} of {done.reverses} was left to reverse"
         causes: Mapping[Reason | None, str] = {
@@ -165,11 +186,27 @@ class Wording:
         below, shortfall = (self.money(done, int(facts[name])) for name in ("below_floor", "shortfall"))
         return f"; {facts['overdrawn']} was {below} below its floor, so it needed {shortfall} more"
 
-    def expiry(self, name: str, account: Account | None) -> str:
+    def expiry(self, name: str, account: Settings | None) -> str:
         """Say that the `spend_until` of an account had passed, and when, if that is known."""
         end_ns = account.spend_until_ns if account else None
         when = f" on {self.time(end_ns)}" if end_ns else ""
         return f"the credit of {name} had ended{when}"
+
+    def held(self, done: Transfer, funds: Funds) -> str:
+        """Return how much of its source's money was held when a row was refused for insufficient funds."""
+        return f"{'' if done.available else 'at least '}{self.money(done, funds.held)}"
+
+    def _beside_balance(self, done: Transfer, funds: Funds | None) -> str:
+        """Return the words to append to "ann had 5.00", unless that amount is known to have been the balance."""
+        if funds is None:
+            return " available"
+        balance, floor = self.money(done, funds.balance), self.money(done, funds.floor)
+        if funds.held:
+            with_floor = f", with a floor of {floor}," if funds.floor else ""
+            return f" available: its balance was {balance}{with_floor} and {self.held(done, funds)} was held"
+        if funds.floor:
+            return f" above its floor of {floor}: its balance was {balance}"
+        return "" if funds.balance == done.available else f" available: its balance was {balance}"
 
     def _too_little_in_all(self, done: Transfer) -> str:
         """Say how much was missing in all sources together.
@@ -182,31 +219,30 @@ class Wording:
         given = self.money(done, done.available)
         return f"the sources could give {given} in all, so {self.money(done, missing)} was missing"
 
-    def _why_not_empty(self, name: str, account: Account | None) -> str:
-        """Say why an account could not be closed.
-
-        The ledger does not record whether a balance or a hold was the cause, so this uses the account's current state.
-        """
-        if account and (account.held or account.incoming):
-            held, incoming = self.money(account, account.held), self.money(account, account.incoming)
-            return f"{name} has open holds: {held} held, {incoming} incoming"
-        if account is None or not account.balance:
+    def _why_not_empty(self, done: Transfer, funds: Funds | None) -> str:
+        """Say why an account could not be closed. The row does not say whether a balance or a hold was the cause."""
+        name = done.source
+        if funds is None:
             return f"the balance of {name} was not 0, or it had an open hold"
-        return f"the balance of {name} was not 0{self._limit_on_sweep(account)}"
+        done = attrs.evolve(done, currency=funds.currency, exponent=funds.exponent)  # An update names no currency.
+        if funds.held or funds.incoming:
+            held, incoming = self.money(done, funds.held), self.money(done, funds.incoming)
+            return f"{name} had open holds: {held} held, {incoming} incoming"
+        return f"the balance of {name} was not 0{self._limit_on_sweep(done, funds)}"
 
-    def _limit_on_sweep(self, account: Account) -> str:
+    def _limit_on_sweep(self, done: Transfer, funds: Funds) -> str:
         """Name a velocity limit that keeps a sweep from emptying the account, or return "".
 
         A limit reduces a sweep instead of refusing it (K29), so the recorded refusal does not mention the limit.
         """
-        if account.balance <= 0:
+        if funds.balance <= 0:
             return ""
-        for use in account.velocity:
+        for use in funds.velocity:
             limit = use.limit
-            exceeds_amount = limit.amount is not None and use.amount + account.balance > limit.amount
+            exceeds_amount = limit.amount is not None and use.amount + funds.balance > limit.amount
             exceeds_count = limit.count is not None and use.count >= limit.count
             if limit.direction == "out" and (exceeds_amount or exceeds_count):
-                return f", and a sweep cannot pass its limit {self.use(account, use)}"
+                return f", and a sweep cannot pass its limit {self.use(done, use)}"
         return ""
 
     def _why_not_open(self, done: Transfer, known: Background) -> str:
@@ -258,16 +294,14 @@ def used_text(use: LimitUse, money: Callable[[int], str]) -> str:
     return " and ".join(used)
 
 
-def beside_balance(source: Account | None) -> str:
-    """Return the words to append to "ann had 5.00" if that amount is not the balance, because of holds or a floor."""
-    if source is None:
-        return ""
-    if source.held:
+def beside_balance(source: Funds | Account | None) -> str:
+    """Return the words to append to "ann has 5.00" if that amount may not be the balance."""
+    if source is None or source.held:
         return " available"
     return " above its floor" if source.floor else ""
 
 
-def _obstacles(done: Transfer, accounts: Sequence[Account]) -> str:
+def _obstacles(done: Transfer, accounts: Sequence[Settings]) -> str:
     """Name the account whose state or currency caused a refusal, or both accounts if that is not known."""
     if done.reason is Reason.CURRENCY_MISMATCH:
         wanted = done.currency or "the default currency"

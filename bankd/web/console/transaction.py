@@ -9,22 +9,24 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import Final
 
+import anyio
 import attrs
 
 from bankd.base.text.shell import shell_command, shell_word
-from bankd.client import Account, BankClient, Payment, PaymentState, Transaction, Transfer
+from bankd.client import Account, BankClient, Hold, Payment, PaymentState, Transaction, Transfer
 from bankd.client.rules.lines import PaymentConditions, captures_of, charges_of
 from bankd.client.rules.party import WHOLE_BANK
 from bankd.client.rules.refunds.arguments import Refund
 from bankd.client.rules.refunds.rule import select
 from bankd.client.rules.rows import has_all_legs
-from bankd.client.rules.totals import is_charge
-from bankd.client.toolkit.causes import BY_SETTINGS, NOTHING_KNOWN, Background
-from bankd.errors import AccountNotFound, InvalidArgument, InvalidReversal, NotAllowed
-from bankd.types import NO_FLOOR, HoldState, LegKind, Reason
+from bankd.client.rules.totals import add_up, has_moved, is_charge
+from bankd.client.toolkit.causes import NOTHING_KNOWN
+from bankd.client.toolkit.past import read_background, read_balance_after
+from bankd.errors import AccountNotFound, BankError, InvalidArgument, InvalidReversal, NotAllowed
+from bankd.types import NO_FLOOR, HoldState, LegKind
 from bankd.web.console.finding import Found
 from bankd.web.console.page import NotFound, Values, Visit
-from bankd.web.console.payment import chains_of, stopped_leg, sums, total_text
+from bankd.web.console.payment import chains_of, notes, stopped_leg, sums, total_text
 from bankd.web.console.payment_list import find_payments
 from bankd.web.console.pictures import flow
 
@@ -32,6 +34,8 @@ from bankd.web.console.pictures import flow
 # the links of the legs and the holds.
 LEGS_PER_PAGE: Final = 25
 FOLLOW_UPS_MAX: Final = 50
+# For a lookup that only adds detail. After a node has started, an account's history may take longer than this.
+LOOK_S: Final = 10.0
 
 
 async def transaction(visit: Visit) -> Values:
@@ -56,17 +60,22 @@ async def transaction(visit: Visit) -> Values:
         # A waterfall pays one amount to several targets in order. The explanation of a refusal recognizes it by
         # `to_ceiling`, which the last leg lacks. Set it, or the text would describe a payment from several sources.
         refused_leg = attrs.evolve(refused_leg, to_ceiling=True)
+    total, heading_notes = _heading(payment)
     return {
         "payment": payment,
         "transaction": recorded,
         "legs": legs,
         "refunds": {leg.tx_id: await _refund_ids(bank, leg) for leg in legs},
+        "captures": {hold.id: _captured_and_refunded(hold) for hold in payment.holds.values()},
         "next": offset + LEGS_PER_PAGE if recorded.legs[offset + LEGS_PER_PAGE :] else None,
-        "total": total_text(sums(payment)),
+        "total": total,
+        "notes": heading_notes,
+        "balances": await _balances_after(bank, legs),
+        "originals": await _originals(bank, legs),
         "chains": chains,
         "flow": flow(recorded.legs),
         "stopped": refused_leg,
-        "known": await _refusal_details(bank, refused_leg) if refused_leg else NOTHING_KNOWN,
+        "known": await read_background(bank, refused_leg, lambda: LOOK_S) if refused_leg else NOTHING_KNOWN,
         "holds": [*filter(None, holds)],
         "follow_ups": sorted([*follow_ups, *refused_follow_ups], key=lambda one: one.index),
         "has_more_follow_ups": has_more,
@@ -94,6 +103,60 @@ async def _whole_payment(bank: BankClient, tx_id: str) -> Payment | None:
 def _with_all_legs(payment: Payment) -> Payment:
     """Return the payment with the legs of its whole transaction, from which a page takes totals and parties."""
     return attrs.evolve(payment, account="", legs=tuple(WHOLE_BANK.counted_legs(payment.transaction.legs)))
+
+
+def _heading(payment: Payment) -> tuple[str, list[str]]:
+    """Return the amount that stands beside the payment's state, and notes on its other amounts.
+
+    Once holds have ended with a capture, a state such as "refunded" is about what was captured, not what was held.
+    """
+    captures = captures_of(payment.holds)
+    total = total_text(sums(payment))
+    if not captures or payment.moved or payment.state is PaymentState.HELD:
+        return total, notes(payment)
+    captured = total_text(add_up(captures))
+    return captured, [f"{total} was held", *notes(payment)]
+
+
+def _captured_and_refunded(hold: Hold) -> tuple[int, int]:
+    captures = captures_of({hold.id: hold})
+    return sum(row.amount for row in captures), sum(row.reversed for row in captures)
+
+
+@attrs.frozen
+class _BalanceAfter:
+    account: str
+    currency: str
+    exponent: int
+    balance: int | None  # None if it could not be read in time
+
+
+async def _balances_after(bank: BankClient, legs: Sequence[Transfer]) -> list[_BalanceAfter]:
+    """Return the balance after the transaction of each account that these legs changed, if the caller may read it."""
+    deadline = anyio.current_time() + LOOK_S
+    leg_by_account = {name: leg for leg in filter(has_moved, legs) for name in (leg.source, leg.target)}
+    balances = []
+    for name, leg in leg_by_account.items():
+        try:
+            balance = await read_balance_after(bank, name, leg, lambda: max(deadline - anyio.current_time(), 0.1))
+        except NotAllowed:
+            continue
+        except BankError:
+            balance = None
+        balances.append(_BalanceAfter(name, leg.currency, leg.exponent, balance))
+    return balances
+
+
+async def _originals(bank: BankClient, legs: Sequence[Transfer]) -> list[Payment]:
+    """Return the payments that these legs refund, or were to refund."""
+    originals: list[Payment] = []
+    seen = {""}
+    for leg in legs:
+        if leg.reverses not in seen and (original := await _whole_payment(bank, leg.reverses)):
+            originals.append(original)
+            seen.update(row.tx_id for row in original.transaction.legs)
+            seen.add(leg.reverses)
+    return originals
 
 
 async def _follow_ups(bank: BankClient, payment: Payment) -> tuple[Sequence[Payment], bool]:
@@ -172,16 +235,6 @@ def _part_commands(recorded: Transaction, shown: Sequence[Transfer]) -> dict[str
                     f"bankctl reverse --dry-run --account{separator}{shell_word(payee)}", recorded.tx_id
                 )
     return commands
-
-
-async def _refusal_details(bank: BankClient, row: Transfer) -> Background:
-    """Read the hold or the accounts that are needed to explain why this row was refused."""
-    if row.reason is Reason.HOLD_NOT_OPEN:
-        hold = await bank.get_hold(row.hold)
-        return Background(hold=hold, has_no_hold=hold is None)
-    depends_on_settings = row.reason in BY_SETTINGS
-    accounts = await _readable_accounts(bank, filter(None, (row.source, row.target)) if depends_on_settings else ())
-    return Background.of_accounts(row, accounts.values())
 
 
 async def _readable_accounts(bank: BankClient, names: Iterable[str]) -> dict[str, Account]:

@@ -185,7 +185,7 @@ def test_rows_with_one_value_take_effect_together_at_the_place_of_the_first(send
         ("4", "committed"),
         ("2", "committed"),
         ("3", "refused with its transaction (row 5: insufficient funds)"),
-        ("5", "refused: insufficient funds (after the earlier legs, ann:eur had 9.00 EUR)"),
+        ("5", "refused: insufficient funds (after the earlier legs, ann:eur had 9.00 EUR available)"),
     ]
     assert ran.err.splitlines()[:3] == [
         "5 rows in 3 transactions: 2 committed, 1 refused: insufficient funds",

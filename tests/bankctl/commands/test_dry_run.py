@@ -48,7 +48,7 @@ def test_each_row_says_what_would_happen_and_why(ask):
         "3  acct2 -> acct1  1.00  would be an id conflict (recorded with another reverses)",
         "4  acct1 -> acct2  10.00  would be committed",
         "5  acct2 -> acct1  11.00  would be committed",
-        "6  acct2 -> acct1  99.00  would be refused: insufficient funds (acct2 had 1.00)",
+        "6  acct2 -> acct1  99.00  would be refused: insufficient funds (acct2 had 1.00 available)",
         "7  acct1 -> nobody  1.00  would be refused: invalid account (nobody did not exist)",
         "8  acct1 -> acct2  1.50  would be an id conflict (recorded with another amount)",
     ]

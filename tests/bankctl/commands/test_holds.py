@@ -128,7 +128,7 @@ def test_what_cannot_work_is_not_sent(ask, server, line, code, sentence):
         ("hold capture too-much", "hold too-much was refused, and reserved nothing"),
         ("hold capture kept 9.01", "hold kept held only 9.00"),
         ("submit --leg 'capture kept' --leg 'release kept'", "hold kept was not open after the legs before this one"),
-        ("account close hotel --sweep-to ann", "hotel has open holds: 0.00 held, 9.00 incoming"),
+        ("account close hotel --sweep-to ann", "hotel had open holds: 0.00 held, 9.00 incoming"),
         ("transfer ann hotel 380", "371.00 available"),
     ],
 )
@@ -501,3 +501,12 @@ def test_a_refused_closing_names_the_limit_that_stops_a_sweep(ask, limit, is_nam
     ran = ask("account close ann" + " --sweep-to hotel" * is_named)
     assert "the balance of ann was not 0" in ran.err
     assert (f"a sweep cannot pass its limit {limit} (used 0" in ran.err) == is_named
+
+
+def test_an_old_refusal_is_explained_by_the_holds_of_then(ask):
+    ask("hold create ann hotel 495 --tx-id h")
+    ask("transfer ann hotel 20 --tx-id pay")
+    ask("account close hotel --tx-id close")
+    ask("hold release h")
+    assert "(ann had 5.00 available: its balance was 500.00 and 495.00 was held)" in ask("status pay").out
+    assert "hotel had open holds: 0.00 held, 495.00 incoming" in ask("status close").out

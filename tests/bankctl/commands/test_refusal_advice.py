@@ -111,7 +111,7 @@ def test_a_dry_run_of_a_refund_says_that_a_hold_reduces_the_funds(bank, ask):
 
 def test_a_leg_of_a_file_says_that_its_figure_is_from_between_two_rows(server, bank, send):
     file = "transaction,from,to,amount\n1,club,ann,8.00\n1,ann,ben,9.00\n"
-    words = "(after the earlier legs, ann had 8.00 EUR)"
+    words = "(after the earlier legs, ann had 8.00 EUR available)"
     assert words in send(file, stated("pay", 17)).err
     bank.transfer("club", "ann", 1_00)
     after_record(server, lambda: bank.transfer("ann", "club", 1_00))

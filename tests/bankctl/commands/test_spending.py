@@ -108,9 +108,9 @@ def test_refusal_names_the_limit_that_held_money_back(ask):
 def test_closed_source_that_a_payment_skips_is_not_named_as_the_cause(ask):
     ask("account create gone --state closed")
     ask("account create cafe")
-    for new_state, words in [("closed", "): cafe was closed"), ("open", "): gone or cafe was closed")]:
+    for new_state in ("closed", "open"):
         ask(f"account update cafe --state {new_state}")
-        assert words in ask("spend --from gone --from ann:paid cafe 1 --tx-id t").err
+        assert "): cafe was closed" in ask("spend --from gone --from ann:paid cafe 1 --tx-id t").err
 
 
 def test_ended_credit_is_not_available_in_a_sum_and_its_account_can_be_closed(ask):

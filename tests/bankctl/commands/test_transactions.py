@@ -196,7 +196,7 @@ def test_an_old_refusal_is_not_explained_by_later_settings(ask):
     ask("account update acct1 --state frozen")
     ask("transfer acct1 acct2 1 --tx-id t")
     ask("submit --leg 'update acct1 --state open' --leg 'update acct2 --state frozen'")
-    assert "(acct1 allowed no debits, or acct2 no credits)" in ask("status t").out
+    assert "(acct1 allowed no debits)" in ask("status t").out
 
 
 # Transactions

@@ -199,7 +199,10 @@ def test_a_refused_one_is_listed_and_can_be_forced_later(ask):
     ask("transfer fees acct1 0.10")
     ran = ask(UNDO)
     assert (ran.exit, balances(ask)) == (Exit.REFUSED, [600, 40])
-    assert ran.lines[2:] == ["refused: 1 payment, total 2.50", "  two  2.50  INSUFFICIENT_FUNDS: fees had 0.40"]
+    assert ran.lines[2:] == [
+        "refused: 1 payment, total 2.50",
+        "  two  2.50  INSUFFICIENT_FUNDS: fees had 0.40 available",
+    ]
     assert "--force" in ran.err
     assert ask("history fees --status insufficient-funds").lines == []
     assert (ask(f"{UNDO} --force").exit, balances(ask)) == (Exit.OK, [400, -10])
