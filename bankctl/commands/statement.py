@@ -226,4 +226,5 @@ def row_of_line(account: Account, line: StatementLine) -> Row:
     line_values: Row = {"account": account.account, "entry": line.entry, "amount": line.amount, "balance": line.balance}
     if line.transfer is None:  # The line is the opening of the account.
         return {"time": line.time_ns, "index": account.created_index, **account_values(account), **line_values}
-    return {**row_of(line.transfer), **line_values, "other_account": line.other_account}
+    texts: Row = {"memo": line.memo or None, "reference": line.reference or None}
+    return {**row_of(line.transfer), **line_values, **texts, "other_account": line.other_account}

@@ -23,6 +23,8 @@ class StatementLine:
     `entry` is "transfer", "capture", "reversal" or "account opened". A line for "account opened" has the opening
     balance as its amount, and no `transfer`. `day` is the day on which the line counts, and `balance` is the balance
     after it.
+
+    `memo` and `reference` are those of the transfer. A capture that lacks one of them has that of its hold.
     """
 
     entry: str
@@ -31,8 +33,10 @@ class StatementLine:
     other_account: str
     amount: int
     balance: int
-    transfer: Transfer | None = None  # with its id, memo, reference and value date
+    transfer: Transfer | None = None  # as it was recorded, with its id and value date
     timezone: tzinfo = attrs.field(default=UTC, eq=False, repr=False)  # of its statement
+    memo: str = attrs.field(default="", eq=False)
+    reference: str = attrs.field(default="", eq=False)
 
     @property
     def time(self) -> datetime:
@@ -50,6 +54,8 @@ class StatementLine:
                 "other_account": self.other_account or None,
                 "amount": str(self.amount),
                 "balance": str(self.balance),
+                "memo": self.memo or None,
+                "reference": self.reference or None,
                 "transfer": None if self.transfer is None else self.transfer.to_dict(),
             }
         )

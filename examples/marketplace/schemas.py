@@ -142,7 +142,7 @@ class WalletStatement(BaseModel):
             Line(
                 time=line.time,
                 id=line.transfer.tx_id,
-                memo=line.transfer.memo,
+                memo=line.memo,
                 other_account=line.other_account,
                 amount=text(line.amount, currency),
                 balance=text(line.balance, currency),

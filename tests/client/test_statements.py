@@ -6,6 +6,7 @@ from contextlib import suppress
 from datetime import UTC, date, datetime, timedelta
 from itertools import product
 
+import attrs
 import pytest
 
 from bankd.client import NEVER, Limit, history_operations, legs, statement_operations
@@ -191,3 +192,32 @@ def test_results_have_their_times_as_datetimes_which_the_arguments_take(bank):
     assert bank.get_balance_at("ann", at=rent.time).balance == 99
     assert rent.expires_at is bank.hold("bob", "ann", 1, expires_in=NEVER).expires_at is None
     assert bank.create_account("eve", velocity=[Limit("out", "day", 1)]).velocity[0].resets_at == at("2036-12-03")
+
+
+@pytest.mark.parametrize("by", ["time", "value-date"])
+def test_a_capture_has_the_texts_of_its_hold_unless_it_has_its_own(by, monkeypatch):
+    monkeypatch.setattr(statement_reader, "PAGE_RECORDS_MAX", 2)
+    with SyncEmbeddedBank(make_node(":memory:")) as bank:
+        bank.create_account("eva", initial_balance=100_00)
+        bank.submit([legs.open("shop"), legs.open("bob")])
+        bank.transfer("eva", "shop", 1, memo="Fee", reference="F-1")
+        bakery = bank.hold("eva", "shop", 25_00, tx_id="bakery", memo="Bakery Korn", reference="B-1")
+        bank.capture(bakery, 2, final=False)
+        bank.capture(bakery, 3, memo="Cake")
+        bank.submit([legs.capture(bakery, 4, beyond_hold=True)], reference="B-2")  # The hold has ended.
+        bank.submit([legs.hold("eva", "shop", 5), legs.hold("eva", "bob", 1)], tx_id="cart", memo="Cart")
+        bank.capture("cart#1")
+        # A capture beyond a hold may name the hold of other accounts, whose texts it must not show.
+        foreign = attrs.evolve(bank.get_hold("bakery"), target="bob")
+        bank.submit([legs.capture(foreign, 6, beyond_hold=True)])
+        lines = bank.statement("eva", since=date(2020, 1, 1), by=by).lines
+    assert [(line.amount, line.memo, line.reference) for line in lines] == [
+        (100_00, "", ""),
+        (-1, "Fee", "F-1"),
+        (-2, "Bakery Korn", "B-1"),
+        (-3, "Cake", "B-1"),
+        (-4, "Bakery Korn", "B-2"),
+        (-5, "Cart", ""),
+        (-6, "", ""),
+    ]
+    assert (lines[2]["memo"], lines[2]["reference"], lines[2].transfer.memo) == ("Bakery Korn", "B-1", "")

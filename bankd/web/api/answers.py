@@ -313,6 +313,8 @@ class StatementLine(TypedDict, total=False):
     other_account: str
     amount: Required[Money]
     balance: Required[Money]
+    memo: str
+    reference: str
     transfer: Transfer
 
 

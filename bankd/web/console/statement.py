@@ -62,7 +62,7 @@ def _records(report: Statement, days: Days) -> Iterator[tuple[object, ...]]:
     for line in report.lines:
         row = line.transfer
         time = local_rfc3339(line.time_ns, report.timezone)
-        transfer_texts = ("", "", "") if row is None else (row.tx_id, row.memo, row.reference)
+        transfer_texts = "" if row is None else row.tx_id, line.memo, line.reference
         other_account = exactly_for_spreadsheet(line.other_account)
         tx_id, memo, reference = map(exactly_for_spreadsheet, transfer_texts)
         amount = format_money(line.amount, report.exponent)
