@@ -7,12 +7,15 @@ security policy.
 """
 
 import json
+from contextlib import suppress
 from functools import cache, partial
 from importlib.resources import files
 from inspect import getdoc
 from typing import Any, Final
 from urllib.parse import quote, urlencode
 
+import anyio
+import anyio.to_thread
 import jinja2
 from pydantic import TypeAdapter
 from pydantic.json_schema import GenerateJsonSchema
@@ -21,16 +24,20 @@ from starlette.responses import HTMLResponse, JSONResponse, Response
 from starlette.routing import Route
 
 from bankd import __version__
+from bankd.errors import BankError
 from bankd.web.api.answers import Problem, RefundPlan
 from bankd.web.api.operations import OPERATIONS, Operation, get_transfer
 from bankd.web.api.reading import KEY_PATTERN
+from bankd.web.clients import clients_of
 from bankd.web.problems import PROBLEM_JSON
 
 Schema = dict[str, Any]
 
 _FILES: Final = files(__package__)
-# The examples work in this order on a new bank, and a test compares their answers.
+# The examples work in this order on a new bank, so the page shows the routes in this order, too.
 EXAMPLES: Final[dict[str, Any]] = json.loads((_FILES / "examples.json").read_bytes())
+
+_ASK_BANK_S_MAX: Final = 5.0  # The page is served even while the bank is down.
 
 _DESCRIPTION: Final = """\
 Amounts are whole numbers of minor units: 2900 is 29.00. Answers have them as texts, so that no language rounds them.
@@ -209,9 +216,26 @@ def _template() -> jinja2.Template:
     return environment.from_string((_FILES / "docs.html").read_text("utf-8"))
 
 
-def _show_page(request: Request) -> Response:
+async def _may_need_token(request: Request) -> bool:
+    with anyio.move_on_after(_ASK_BANK_S_MAX), suppress(BankError):
+        return await clients_of(request).has_tokens()
+    return True
+
+
+def _page(url: str, with_token: bool) -> str:
+    routes = {
+        described["operationId"]: (method, path, described)
+        for path, methods in document()["paths"].items()
+        for method, described in methods.items()
+    }
+    routes["refusal"] = routes["create_transfer"]
+    return _template().render(api=document(), routes=routes, examples=EXAMPLES, url=url, with_token=with_token)
+
+
+async def _show_page(request: Request) -> Response:
     url = f"{request.url.scheme}://{request.url.netloc}{_root(request)}"
-    return HTMLResponse(_template().render(api=document(), examples=EXAMPLES, url=url))
+    # Building the document takes long enough to hold up other requests.
+    return HTMLResponse(await anyio.to_thread.run_sync(_page, url, await _may_need_token(request)))
 
 
 def _show_styles(request: Request) -> Response:
