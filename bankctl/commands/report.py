@@ -200,7 +200,7 @@ def journal(context: CommandContext, **given: Any) -> Exit:
     days = run_blocking(read_days(context.bank, chart, None, **flags.options(context, span)))
     context.printer.use_utf8()  # Beancount reads no other encoding.
     context.printer.raw(journal_text(chart, days))
-    _warn(context, days[-1], [late_openings_warning(days[-1].late_openings)])
+    _warn(context, days[-1], [unmapped_warning(days[-1]), late_openings_warning(days[-1].late_openings)])
     return Exit.OK
 
 
@@ -303,12 +303,12 @@ def _report(
         rows = [_row(report, line) for report in reports for line in report.lines]
         head = head_of(context, span, first.turnover, first.title.lower())
         context.printer.listing(Listing("lines", LINES, rows, head=head))
-    _warn(context, first.turnover, opening_warnings(first))
+    _warn(context, first.turnover, [unmapped_warning(first if currency else first.turnover), *opening_warnings(first)])
     return Exit.OK
 
 
-def _warn(context: CommandContext, turnover: Turnover, other_warnings: Sequence[str]) -> None:
-    for warning in filter(None, [unmapped_warning(turnover), *other_warnings]):
+def _warn(context: CommandContext, turnover: Turnover, warnings: Sequence[str]) -> None:
+    for warning in filter(None, warnings):
         context.printer.warn(warning)
     if turnover.provisional:
         context.printer.warn("this period is not over, and more transfers may follow")

@@ -187,7 +187,7 @@ def _load_chart(given: Chart | FilePath) -> Chart:
 
 async def _with_warning(reading: Pending[Report], warn: Warn) -> Report:
     report = await reading
-    warn(unmapped_warning(report.turnover), UnmappedWarning)
+    warn(unmapped_warning(report), UnmappedWarning)
     for message in opening_warnings(report):
         warn(message, UserWarning)
     return report

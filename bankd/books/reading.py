@@ -11,13 +11,15 @@ from datetime import UTC, date, datetime, timedelta, tzinfo
 from itertools import pairwise
 from typing import Any, Final, Literal, TypedDict, Unpack
 
+import attrs
+
 from bankd.base.text.times import local_time
 from bankd.books.chart import Chart
 from bankd.books.reports import Report, make_balance_sheet, make_income_statement
 from bankd.client import Turnover
 from bankd.client.toolkit.argument_types import IntLike, TimeLike
 from bankd.client.toolkit.periods import Period, period_of, time_zone
-from bankd.client.toolkit.reads import Client, read_currencies, read_turnover
+from bankd.client.toolkit.reads import Client, read_account, read_currencies, read_turnover
 from bankd.core.days import month_days
 from bankd.types import AtLeast, Currency, LogIndex, ReadMode
 from bankd.wire.turnover import INTERVALS_MAX
@@ -66,7 +68,8 @@ async def read_balance_sheet(client: Client, chart: Chart, month: Month, **optio
             raise ValueError("compare needs a period whose beginning it can show: give a month, or since and until")
         period["since"] = period["until"]  # An empty period has the balances, and the node adds up no rows for it.
     turnover = await read_turnover(client, month, groups=chart.groups, **period)
-    return make_balance_sheet(chart, turnover, await _currency(client, code, turnover, period), compare=compare)
+    report = make_balance_sheet(chart, turnover, await _currency(client, code, turnover, period), compare=compare)
+    return await _with_unmatched_accounts(client, report, period)
 
 
 async def read_income_statement(client: Client, chart: Chart, month: Month, **options: Unpack[ReportOptions]) -> Report:
@@ -78,7 +81,22 @@ async def read_income_statement(client: Client, chart: Chart, month: Month, **op
     if earlier is not None:
         at_same_index: PeriodOptions = {**period, **earlier, "at_index": turnover.index}
         before = await read_turnover(client, groups=chart.groups, **at_same_index)
-    return make_income_statement(chart, turnover, before, await _currency(client, code, turnover, period))
+    report = make_income_statement(chart, turnover, before, await _currency(client, code, turnover, period))
+    return await _with_unmatched_accounts(client, report, period)
+
+
+async def _with_unmatched_accounts(client: Client, report: Report, options: PeriodOptions) -> Report:
+    """Name the unmapped accounts in the report's currency. Its turnover names those of all currencies."""
+    turnover, code = report.turnover, report.currency.code
+    codes = {line.currency for line in turnover.unmatched}
+    if code not in codes:
+        return report
+    names = list(turnover.unmatched_accounts)
+    if len(codes) > 1:
+        timeout_s = options.get("timeout_s")
+        accounts = [await read_account(client, name, at_least=turnover.index, timeout_s=timeout_s) for name in names]
+        names = [account.account for account in accounts if account.currency == code]
+    return attrs.evolve(report, unmatched_accounts=tuple(names))
 
 
 async def read_days(client: Client, chart: Chart, month: Month, **options: Unpack[PeriodOptions]) -> list[Turnover]:

@@ -72,7 +72,7 @@ class Report:
 
     `headings` are the titles of the columns, each a day or a period. The first belongs to `amount`, and with `compare`
     a second belongs to `previous`. `turnover` holds the figures behind the report, with their period, time zone and log
-    index.
+    index. `unmatched_accounts` names up to 10 of the accounts in the line "Unmapped".
 
     Two fields warn that an initial balance, the money that an account was opened with, may distort the report:
 
@@ -90,6 +90,7 @@ class Report:
     turnover: Turnover = attrs.field(repr=False)
     late_openings: tuple[str, ...] = attrs.field(default=(), eq=False)
     negative_assets: tuple[str, ...] = attrs.field(default=(), eq=False)
+    unmatched_accounts: tuple[str, ...] = attrs.field(default=(), eq=False)
 
     def total(self, name: str, *, previous: bool = False) -> int:
         """Return the amount of a class with all classes below it, in minor units.
@@ -116,8 +117,8 @@ class Report:
     def to_dict(self) -> Json:
         """Return the fields ready for JSON."""
         turnover = self.turnover.to_dict()
-        suspects = {"late_openings": self.late_openings, "negative_assets": self.negative_assets}
-        shared = ("since", "until", "timezone", "by", "index", "provisional", "closed", "unmatched_accounts")
+        suspects = {name: getattr(self, name) for name in ("unmatched_accounts", "late_openings", "negative_assets")}
+        shared = ("since", "until", "timezone", "by", "index", "provisional", "closed")
         return {
             "title": self.title,
             **{name: turnover[name] for name in shared if name in turnover},
@@ -129,14 +130,20 @@ class Report:
         }
 
 
-def unmapped_warning(turnover: Turnover) -> str:
-    """Return a warning about the accounts that match no pattern of the chart, or "" if there are none."""
-    count = sum(line.accounts for line in turnover.unmatched)
+def unmapped_warning(figures: Report | Turnover) -> str:
+    """Return a warning about the accounts that match no pattern of the chart, or "" if there are none.
+
+    A report covers only the accounts in its currency, and a turnover those in all currencies.
+    """
+    if isinstance(figures, Report):
+        count = sum(line.accounts for line in figures.turnover.unmatched if line.currency == figures.currency.code)
+    else:
+        count = sum(line.accounts for line in figures.unmatched)
     if count == 0:
         return ""
-    named = turnover.unmatched_accounts[:3]
-    accounts = ", ".join(named)
-    if count > len(named):
+    named = figures.unmatched_accounts[:3]
+    accounts = ", ".join(named) or f"{count:,} account{'' if count == 1 else 's'}"
+    if 0 < len(named) < count:
         accounts += f" and {count - len(named):,} more"
     return f"the chart has no class for {accounts} (add patterns for what is in the line {UNMAPPED})"
 

@@ -32,11 +32,11 @@ PAGES: Final = {
     "/transaction": Page("Transaction", transaction.transaction, "transaction.html", menu="Payments"),
     "/holds": Page("Open holds", lists.holds, "holds.html"),
     "/totals": Page("Totals", books.totals, "totals.html"),
-    "/turnover": Page("Turnover", books.turnover, "turnover.html"),
+    "/turnover": Page("Trial balance", books.turnover, "turnover.html"),
     "/balance-sheet": Page("Balance sheet", books.balance_sheet, "report.html"),
     "/income-statement": Page("Income statement", books.income_statement, "report.html"),
     "/totals.csv": Page("Totals", books.totals_file),
-    "/turnover.csv": Page("Turnover", books.turnover_file),
+    "/turnover.csv": Page("Trial balance", books.turnover_file),
     "/balance-sheet.csv": Page("Balance sheet", partial(books.balance_sheet, as_file=True)),
     "/income-statement.csv": Page("Income statement", partial(books.income_statement, as_file=True)),
 }

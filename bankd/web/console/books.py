@@ -3,8 +3,8 @@
 A figure of a report links to the turnover of its accounts, and each of these to its statement. The links name the log
 index, so the figures on all three pages agree while payments go on.
 
-The *turnover* is each account's opening balance, debits, credits and closing balance in a period. Each public function
-takes a request (`Visit`), and returns the values for its template or a download.
+The *turnover* is each account's opening balance, debits, credits and closing balance in a period. The menu calls it the
+trial balance. Each public function takes a request (`Visit`), and returns the values for its template or a download.
 """
 
 from collections.abc import Awaitable, Iterator, Mapping, Sequence
@@ -14,7 +14,6 @@ from typing import Final, cast
 import attrs
 from starlette.responses import Response
 
-from bankd.base.text.spreadsheet import exactly_for_spreadsheet
 from bankd.base.text.units import format_money
 from bankd.books import Chart, Report
 from bankd.books.chart import EQUITY, EXPENSES, INCOME, LIABILITIES
@@ -26,7 +25,7 @@ from bankd.types import OPENING_ACCOUNT
 from bankd.web.charts import visible_chart
 from bankd.web.console import notation
 from bankd.web.console.days import Days, as_of_text
-from bankd.web.console.downloads import LINES_MAX, csv_file
+from bankd.web.console.downloads import LINES_MAX, csv_file, text_cell
 from bankd.web.console.finding import SCAN_BATCH_ROWS, fill, truncate_page
 from bankd.web.console.page import HISTORY_S, NotFound, Values, Visit
 from bankd.web.places import REPORTS
@@ -59,7 +58,7 @@ async def totals_file(visit: Visit) -> Response:
         positive = total.positive or 0
         figures = positive, total.balance - positive, held.get(code, 0), total.balance
         records.append((code, total.accounts, *(format_money(figure, total.currency.exponent) for figure in figures)))
-    return await csv_file("totals", records)
+    return await csv_file(["totals"], records)
 
 
 async def _read_totals(visit: Visit) -> tuple[Sequence[BalanceSum], Mapping[str, int]]:
@@ -121,8 +120,9 @@ async def turnover_file(visit: Visit) -> Response:
         if report.next_after:
             advice = 'narrow the list with "Account begins with", or use `bankctl report turnover`'
             raise ValueError(f"a download has at most {LINES_MAX:,} accounts ({advice})")
-        lines = _in_currency(report.accounts, visit.text("currency"))
-        return await csv_file(f"turnover_{days.first}_{days.last}", _turnover_records(lines))
+        code = visit.text("currency")
+        records = _turnover_records(_in_currency(report.accounts, code))
+        return await csv_file(("turnover", group, visit.text("prefix"), code, days.first, days.last), records)
 
 
 def _turnover_records(lines: Sequence[TurnoverLine]) -> Iterator[Sequence[object]]:
@@ -130,7 +130,7 @@ def _turnover_records(lines: Sequence[TurnoverLine]) -> Iterator[Sequence[object
     for line in lines:
         figures = line.opening_balance, line.debits, line.credits, line.closing_balance
         amounts = [format_money(figure, line.exponent) for figure in figures]
-        yield exactly_for_spreadsheet(line.name), *amounts, line.currency, line.count
+        yield text_cell(line.name), *amounts, line.currency, line.count
 
 
 def _in_currency(lines: Sequence[TurnoverLine], code: str) -> list[TurnoverLine]:
@@ -174,12 +174,12 @@ async def _report_file(report: Report, days: Days) -> Response:
         if line.kind != "heading":
             figures = (line.amount, line.previous)[: len(report.headings)]  # `previous` only in a comparison
             amounts = [format_money(figure or 0, report.currency.exponent) for figure in figures]
-            records.append((exactly_for_spreadsheet(line.name), line.kind, *amounts, report.currency.code))
-    return await csv_file(f"{report.title.lower()}_{days.first}_{days.last}", records)
+            records.append((text_cell(line.name), line.kind, *amounts, report.currency.code))
+    return await csv_file((report.title.lower(), report.currency.code, days.first, days.last), records)
 
 
 async def _report_values(visit: Visit, report: Report, days: Days, before: Days | None) -> Values:
-    warnings = [unmapped_warning(report.turnover), *opening_warnings(report)]
+    warnings = [unmapped_warning(report), *opening_warnings(report)]
     moment = await as_of_text(visit, days.at_index)
     return {
         "report": report,

@@ -5,13 +5,12 @@ from typing import Final
 
 from starlette.responses import Response
 
-from bankd.base.text.spreadsheet import exactly_for_spreadsheet
 from bankd.base.text.times import local_rfc3339
 from bankd.base.text.units import format_money
 from bankd.client import Statement
 from bankd.client.toolkit.answers import late_openings_warning
 from bankd.web.console.days import Days, as_of_text
-from bankd.web.console.downloads import LINES_MAX, csv_file
+from bankd.web.console.downloads import LINES_MAX, csv_file, text_cell
 from bankd.web.console.page import Values, Visit
 from bankd.web.places import STATEMENTS
 
@@ -38,7 +37,7 @@ async def statement(visit: Visit) -> Values:
 async def download(visit: Visit) -> Response:
     days = Days.of(visit)
     report = await _read(visit, days)
-    return await csv_file(f"statement_{report.account}_{days.first}_{days.last}", _records(report, days))
+    return await csv_file(("statement", report.account, report.currency, days.first, days.last), _records(report, days))
 
 
 async def _read(visit: Visit, days: Days) -> Statement:
@@ -63,8 +62,8 @@ def _records(report: Statement, days: Days) -> Iterator[tuple[object, ...]]:
         row = line.transfer
         time = local_rfc3339(line.time_ns, report.timezone)
         transfer_texts = "" if row is None else row.tx_id, line.memo, line.reference
-        other_account = exactly_for_spreadsheet(line.other_account)
-        tx_id, memo, reference = map(exactly_for_spreadsheet, transfer_texts)
+        other_account = text_cell(line.other_account)
+        tx_id, memo, reference = map(text_cell, transfer_texts)
         amount = format_money(line.amount, report.exponent)
         balance = format_money(line.balance, report.exponent)
         yield line.day, time, line.entry, other_account, amount, balance, report.currency, tx_id, memo, reference

@@ -1,12 +1,14 @@
 """Statements, reports and their downloads answer the questions of finance."""
 
 import csv
+import re
+import warnings
 
 import pytest
 
 from bankd import NO_FLOOR, books, legs, open_bank
 from tests.bankctl.harness import bankctl
-from tests.web.console.browsing import console, follow, text_of
+from tests.web.console.browsing import console, follow, links, read, text_of
 
 pytestmark = pytest.mark.slow
 
@@ -53,3 +55,70 @@ def test_every_statement_shows_the_texts_of_a_captured_hold(web, folder):
         web.get("/v1/statement?account=wallet:eva&since=2020-01-01").json()["lines"][1],
     ):
         assert (line["memo"], line["reference"]) == ("Bakery Korn", "B-1")
+
+
+CONVERTED = ["(5)", "50%", "$5", "2026-11-05T10:00:00", "5 €", "CHF 5", "5-", "5 ", "5 pm", "Thu 11/5/2026", " true"]
+KEPT = ["1042", "Rent 5", "INV-8", "t1", "7#2", "May", "50% off", "01a29594-2207-7dcf-953c-15a64d9fbe88"]
+
+
+def test_a_download_marks_each_text_that_a_spreadsheet_would_convert(web, bank):
+    bank.create_account("wallet:texts", initial_balance=100)
+    for text in CONVERTED + KEPT:
+        bank.transfer("wallet:texts", "shop", 1, memo=text, reference=text)
+    lines = records_of(web.get("/statement.csv", params={"id": "wallet:texts", **ALWAYS}).text)[2:-1]
+    expected = [f"'{text}" for text in CONVERTED] + KEPT
+    assert [line["memo"] for line in lines] == [line["reference"] for line in lines] == expected
+
+
+@pytest.mark.parametrize("path", ["/turnover", "/balance-sheet", "/income-statement"])
+def test_downloads_in_two_currencies_have_two_names(web, path):
+    for code in ("EUR", "USD"):
+        download = follow(web, web.get(path, params={"currency": code}), "Download CSV")
+        assert f"_{code}_" in download.headers["content-disposition"]
+
+
+def menu_of(page):
+    return {text.rpartition(">")[2]: address for address, text in links(page) if text.startswith("<svg")}
+
+
+def test_the_menu_keeps_the_period_and_the_currency_among_the_books(web):
+    chosen = "from=2190-03-01&to=2190-03-31&timezone=Asia%2FTokyo&by=time&currency=USD"
+    page = web.get(f"/turnover?{chosen}&prefix=cards&at_index=5")
+    for name in ("Totals", "Balance sheet", "Income statement", "Trial balance"):
+        assert menu_of(page)[name].partition("?")[2] == chosen
+        page = web.get(menu_of(page)[name])
+        assert text_of(page).count(name)
+    assert menu_of(page)["Payments"] == "/payments"
+    assert menu_of(web.get("/payments?from=2190-03-01"))["Trial balance"] == "/turnover"
+
+
+def test_a_page_past_the_end_of_a_statement_leads_back_to_its_lines(web):
+    page = web.get("/statement", params={"id": "wallet:eva", "page": 100, **ALWAYS})
+    assert "did not change" not in text_of(page)
+    assert "Bakery Korn" in text_of(follow(web, page, "Go to its first page"))
+    assert "did not change" in read(web, "/statement", id="wallet:eva", page=100, to="2200-12-31")
+
+
+@pytest.mark.parametrize(("code", "named"), [("USD", []), ("EUR", ["stray:EUR"]), ("JPY", ["stray:JPY"])])
+def test_a_report_warns_only_of_the_unmapped_accounts_in_its_currency(web, bank, folder, tmp_path, code, named):
+    chart = tmp_path / "chart.toml"
+    chart.write_text("[accounts]\n" + "".join(f"'{name}' = {[*ids]}\n" for name, ids in CHART.classes.items()))
+    flags = ("--month", "2200-01", "--chart", str(chart), "--data", str(folder))
+    with warnings.catch_warnings(record=True, action="always") as caught:
+        report = books.income_statement(bank, CHART, "2200-01", currency=code)
+    assert report.to_dict().get("unmatched_accounts", []) == named
+    for said in (
+        " ".join(str(warning.message) for warning in caught),
+        read(web, "/balance-sheet", currency=code),
+        bankctl("report", "balance-sheet", "--currency", code, *flags).err,
+    ):
+        assert re.findall(r"no class for (.*?) \(", said) == named
+    assert "no class for stray:EUR, stray:JPY" in bankctl("report", "balance-sheet", *flags).err
+
+
+def test_unmapped_accounts_are_counted_if_those_of_another_currency_hide_their_names():
+    with open_bank(":memory:") as bank:
+        bank.add_currency("USD", exponent=2)
+        bank.submit([*map(legs.open, "abcdefghij"), legs.open("z", currency="USD")])
+        with pytest.warns(books.UnmappedWarning, match=r"no class for 1 account \("):
+            books.balance_sheet(bank, CHART, "2200-01", currency="USD")

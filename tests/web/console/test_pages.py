@@ -168,7 +168,7 @@ def test_report_can_be_downloaded(web, address, record):
 def test_downloaded_report_has_the_figures_of_its_page(web):
     shown = web.get("/income-statement", params=ALWAYS | {"currency": "EUR"})
     _, *records = csv.reader(follow(web, shown, "Download CSV").text.splitlines())
-    figures = [text.replace("−", "-") for address, text in links(shown) if address.startswith("/turnover?")]
+    figures = [text.replace("−", "-") for address, text in links(shown) if re.match(r"/turnover\?.*at_index=", address)]
     assert [figure for record in records for figure in record[2:-1]] == figures != []
 
 
@@ -300,7 +300,9 @@ def test_each_figure_of_a_report_is_the_total_of_the_accounts_that_it_leads_to(w
     answer = web.get(report, params=ALWAYS | {"currency": "EUR"})
     assert "The chart has no class for .., acme:" in text_of(answer)
     figures = [
-        (address, text) for address, text in links(answer) if address.startswith("/turnover?") and text != "0.00"
+        (address, text)
+        for address, text in links(answer)
+        if re.match(r"/turnover\?.*at_index=", address) and text != "0.00"
     ]
     assert len(figures) >= 5
     for address, figure in figures:
