@@ -193,9 +193,9 @@ async def _currency(client: Client, code: str | None, turnover: Turnover, option
             return currency
     if not code:
         return currencies[0]
-    codes = [currency.code for currency in currencies if currency.code]
-    known = ", ".join(codes) or "only a default currency without a code"
-    raise ValueError(f"the bank has no currency {code!r}: it has {known}")
+    # Name only the currencies of the caller's accounts, because the others may be those of another tenant.
+    known = ", ".join(line.currency for line in turnover.totals if line.currency) or "the default currency"
+    raise ValueError(f"the bank has no currency {code!r}: the accounts are in {known}")
 
 
 def _code_in_use(turnover: Turnover, default: Currency) -> str:

@@ -28,6 +28,7 @@ from bankd.web.console.days import Days, as_of_text
 from bankd.web.console.downloads import LINES_MAX, csv_file, text_cell
 from bankd.web.console.finding import SCAN_BATCH_ROWS, fill, truncate_page
 from bankd.web.console.page import HISTORY_S, NotFound, Values, Visit
+from bankd.web.console.scopes import offered_currencies
 from bankd.web.places import REPORTS
 
 LINES_PER_PAGE: Final = 50
@@ -104,7 +105,15 @@ async def turnover(visit: Visit) -> Values:
         found = attrs.evolve(found, rows=[line for line in found.rows if line.name != OPENING_ACCOUNT])
     moment = await as_of_text(visit, days.at_index)
     warnings = [late_openings_warning(summary.late_openings)]
-    return {"days": days, "moment": moment, "warnings": warnings, "turnover": summary, "sums": sums, "found": found}
+    return {
+        "days": days,
+        "moment": moment,
+        "warnings": warnings,
+        "turnover": summary,
+        "sums": sums,
+        "found": found,
+        "offered": await offered_currencies(visit),
+    }
 
 
 def _is_unused(line: TurnoverLine) -> bool:
@@ -188,6 +197,7 @@ async def _report_values(visit: Visit, report: Report, days: Days, before: Days 
         "before": before,
         "warnings": warnings,
         "outside": OUTSIDE,
+        "offered": await offered_currencies(visit),
     }
 
 

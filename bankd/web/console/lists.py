@@ -13,6 +13,7 @@ from bankd.web.console.filters import OUTCOMES, read_filter, read_label
 from bankd.web.console.finding import find_accounts, find_holds, has_name
 from bankd.web.console.page import Values, Visit
 from bankd.web.console.payment_list import find_opening, find_payments
+from bankd.web.console.scopes import find_holds_in, find_scope, offered_currencies, read_prefixes
 
 # The filter for each value of the query parameter `balance`.
 BY_BALANCE: Final[Mapping[str, Callable[[Account], bool]]] = {
@@ -54,7 +55,7 @@ async def accounts(visit: Visit) -> Values:
         keep=keep if code or name or balance_filter else None,
         start=visit.text("page"),
     )
-    return {"found": found}
+    return {"found": found, "offered": await offered_currencies(visit)}
 
 
 async def payments(visit: Visit) -> Values:
@@ -67,4 +68,12 @@ async def payments(visit: Visit) -> Values:
 
 
 async def holds(visit: Visit) -> Values:
-    return {"found": await find_holds(visit.bank, visit.text("account") or None, start=visit.text("page"))}
+    account, prefix, start = visit.text("account"), visit.text("prefix"), visit.text("page")
+    if account and prefix:
+        raise ValueError("fill in either the account or the customer, and not both")
+    readable = await read_prefixes(visit.bank)
+    if prefix or (readable and not account):  # A tenant may not list the holds of the whole bank.
+        found = await find_holds_in(visit.bank, await find_scope(visit, prefix), readable, start)
+    else:
+        found = await find_holds(visit.bank, account or None, start=start)
+    return {"found": found, "readable": readable}
