@@ -100,12 +100,17 @@ class PaymentReader(RowCache):
         if self._with_originals:
             since_ns = 0  # A refund after `since_ns` may belong to a late capture before it.
         await self._read_late_captures(self._rows_of_all(rows), since_ns)
-        captures = [capture for row in one_per_transaction(rows) for capture in self._all_captures(row)]
-        await self.read(captures)
+        captures = await self.read_captures(rows)
         if self._with_originals:
             refunded = [leg for leg in self._rows_of_all([*rows, *captures]) if leg.reversed]
             await self.read_refunds(refunded)
             await self.read([refund for leg in refunded for refund in self.refunds_of(leg)])
+
+    async def read_captures(self, rows: Sequence[Transfer]) -> list[Transfer]:
+        """Read and return the captures of the holds that the transactions of these rows placed. Call `read` first."""
+        captures = [capture for row in one_per_transaction(rows) for capture in self._all_captures(row)]
+        await self.read(captures)
+        return captures
 
     async def _search_labelled(self, legs: Sequence[Transfer]) -> Sequence[Transfer]:
         """Fetch the refunds of these legs that have the label `bankd.refund`, by a search instead of a call per leg.

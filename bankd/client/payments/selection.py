@@ -33,6 +33,7 @@ from bankd.client.rules.lines import (
     amounts_in,
     captures_of,
     holds_of,
+    whole_totals,
 )
 from bankd.client.rules.party import Party
 from bankd.client.rules.totals import figure
@@ -125,9 +126,12 @@ class Selection:
     leg_amount: int | None = None  # A single leg must have moved exactly this amount.
     newest_first: bool = True
     where: Callable[[Payment], bool] | None = attrs.field(default=None, repr=False)
+    for_console: bool = attrs.field(default=False, repr=False)  # see `Search`
 
     @classmethod
-    def of(cls, account: TextLike | None, given: PaymentConditions, *, for_undo: bool = False) -> Self:
+    def of(
+        cls, account: TextLike | None, given: PaymentConditions, *, for_undo: bool = False, for_console: bool = False
+    ) -> Self:
         """Return the selection with these conditions. Raises TypeError, ValueError or InvalidArgument."""
         if unknown := given.keys() - PaymentConditions.__annotations__.keys():
             raise TypeError(f"a list of payments has no condition {min(unknown)!r}")
@@ -156,6 +160,7 @@ class Selection:
             leg_amount=None if leg_amount is None else money("leg_amount", leg_amount),
             newest_first=flag("newest_first", given.get("newest_first", True)),
             where=given.get("where"),
+            for_console=for_console,
         )
         # The node gets only some of the conditions, so build a call with all of them, just to validate them. This also
         # rejects `account=""`, which would otherwise list the whole bank.
@@ -179,9 +184,22 @@ class Selection:
         return self.state.split(",") if self.state else ()
 
     @property
+    def finds_captured_holds(self) -> bool:
+        """Whether a captured hold may be listed, because the period or the amounts can leave out its captures."""
+        return self.for_console and (self.until_ns is not None or self.amounts is not None)
+
+    @property
+    def _selects_captured_holds(self) -> bool:
+        """Whether such a hold fits the selected states, although they are those of its captures."""
+        return self.finds_captured_holds and bool({PaymentState.PAID, PaymentState.CAPTURED} & {*self.states})
+
+    @property
     def kinds(self) -> Sequence[LegKind]:
         """The kinds of rows that lead to payments in the selected states."""
-        return sorted({kind for state in self.states for kind in KINDS_BY_STATE[state]}) or LISTED_KINDS
+        kinds = {kind for state in self.states for kind in KINDS_BY_STATE[state]}
+        if self._selects_captured_holds:
+            kinds.add(LegKind.HOLD)
+        return sorted(kinds) or LISTED_KINDS
 
     @property
     def needs_transfers(self) -> bool:
@@ -230,16 +248,18 @@ class Selection:
         return has_amount and self.texts.are_in([row])
 
     def fits(self, payment: Payment, legs: Sequence[Transfer]) -> bool:
-        """Whether a payment meets all conditions other than `texts`.
+        """Whether a payment meets all conditions other than `texts` and the period.
 
         The conditions on the prefix, the kind and `leg_amount` must all be met by the same one of `legs`.
         """
-        if not self.is_in_period(payment.time_ns) or not self._has_state(payment):
+        if not self._has_state(payment):
             return False
         if not any(self._selects(leg, payment.state) for leg in legs):
             return False
-        if self.amounts is not None and not any(amount in self.amounts for _, amount in amounts_in(payment)):
-            return False
+        if self.amounts is not None:
+            amounts = amounts_in(payment) | whole_totals(payment) if self.for_console else amounts_in(payment)
+            if not any(amount in self.amounts for _, amount in amounts):
+                return False
         return self.where is None or self.where(payment)
 
     def _has_state(self, payment: Payment) -> bool:
@@ -252,7 +272,9 @@ class Selection:
         # A transaction with both a refund and a new charge has the state of the charge, but also counts as a refund.
         if PaymentState.REFUND in self.states and refunded_ids(payment.legs):
             return True
-        return payment.state in self.states and payment.state is not PaymentState.CAPTURED
+        if payment.state is PaymentState.CAPTURED:
+            return self._selects_captured_holds
+        return payment.state in self.states
 
     def _selects(self, leg: Transfer, state: PaymentState) -> bool:
         """Whether one leg meets the conditions on the prefix, the kind and `leg_amount`. `state` is its payment's."""

@@ -310,6 +310,13 @@ def amounts_in(payment: Payment) -> set[tuple[str, int]]:
     return amounts
 
 
+def whole_totals(payment: Payment) -> set[tuple[str, int]]:
+    """Return the (currency code, total) pairs of the whole payment, of which a line may show only a part."""
+    is_reserved = not payment.moved and any(map(is_reserving, payment.legs))
+    sums = add_up(WHOLE_BANK.counted_legs(payment.transaction.legs))
+    return {(of_currency.currency, of_currency.total) for of_currency in sums if of_currency.is_reserved == is_reserved}
+
+
 def captures_of(holds: Mapping[str, Hold]) -> list[Transfer]:
     return [row for hold in holds.values() for row in hold.rows if has_moved(row)]
 

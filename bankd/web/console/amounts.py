@@ -5,7 +5,7 @@ currency symbol or code, and not a plus or a minus.
 """
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, Self
 
@@ -14,9 +14,11 @@ import attrs
 from bankd.base.text.currency_signs import is_known_sign, is_sign_of, split_signs
 from bankd.base.text.money_text import SHOWN_CHARS_MAX, parse_money
 from bankd.client import Payment
-from bankd.client.rules.lines import amounts_in
+from bankd.client.rules.lines import amounts_in, whole_totals
 from bankd.types import Currency
 
+_QUOTES: Final = "\"'“”„‘’()"
+PUNCTUATION: Final = _QUOTES + ",.;!?"  # around a word or an amount that is pasted from a ticket
 _SIGNS_BY_NAME: Final = {"euro": "€", "dollar": "$", "pound": "£", "yen": "¥", "franc": "Fr", "rupee": "Rs"}
 _CURRENCY_NAME: Final = re.compile(rf"({'|'.join(_SIGNS_BY_NAME)})s?\b", re.IGNORECASE)  # such as "euro" or "Euros"
 # Names and ordinary words that would be currency codes in capitals.
@@ -37,7 +39,8 @@ class Amount:
 
         Raise ValueError if the text is not an amount in any of these currencies. A plus or a minus is ignored.
         """
-        plain = _NO_CENTS.sub("", " ".join(text.split()))  # Pasted amounts often have no-break spaces.
+        plain = " ".join(text.split())  # Pasted amounts often have no-break spaces.
+        plain = _NO_CENTS.sub("", plain.lstrip(_QUOTES).rstrip(PUNCTUATION))
         # Turn a name such as "euros" into its symbol, unless the text has one of the bank's own currency codes.
         if not any(one.code in plain.upper().split() for one in currencies):
             plain = _CURRENCY_NAME.sub(lambda name: _SIGNS_BY_NAME[name[1].lower()], plain)
@@ -62,7 +65,11 @@ class Amount:
         return sorted(set[int]().union(*self.meanings.values()))
 
     def is_in(self, payment: Payment) -> bool:
-        return any(amount in self.meanings.get(code, ()) for code, amount in amounts_in(payment))
+        return self.is_among(amounts_in(payment) | whole_totals(payment))
+
+    def is_among(self, amounts: Iterable[tuple[str, int]]) -> bool:
+        """Whether it is one of these pairs of a currency's code and minor units."""
+        return any(amount in self.meanings.get(code, ()) for code, amount in amounts)
 
 
 def names_currency(word: str, currencies: Sequence[Currency]) -> bool:

@@ -10,13 +10,12 @@ from typing import Final
 
 from bankd.client import Payment, Transaction, Transfer
 from bankd.client.rules.lines import KINDS_BY_STATE, PaymentConditions
-from bankd.web.console.amounts import Amount
+from bankd.web.console.amounts import PUNCTUATION, Amount
 from bankd.web.console.days import check_order, read_day
 from bankd.web.console.page import Visit
 
 WORDS_BYTES_MAX: Final = 256  # No memo is longer.
 OUTCOMES: Final = tuple(KINDS_BY_STATE)  # the payment states that the parameter `show` accepts
-_PUNCTUATION: Final = "\"'“”„,.;!?"  # around a word that is pasted from a ticket
 
 
 def read_filter(visit: Visit) -> PaymentConditions:
@@ -33,14 +32,16 @@ def read_filter(visit: Visit) -> PaymentConditions:
     if outcome and outcome not in OUTCOMES:
         raise ValueError(f"the outcome must be one of: {', '.join(OUTCOMES)}")
     whole_words = visit.text("whole")
-    if max(len(words.encode()), len(whole_words.encode())) > WORDS_BYTES_MAX:
+    id_part = visit.text("id_part").strip()
+    if max(len(text.encode()) for text in (words, whole_words, id_part)) > WORDS_BYTES_MAX:
         raise ValueError(f"the words may have at most {WORDS_BYTES_MAX} bytes")
     amount = Amount.read(typed_amount, visit.currencies) if typed_amount else None
 
     def is_wanted(payment: Payment) -> bool:
         # Unlike the condition `amount`, `is_in` also compares the currency.
         has_amount = amount is None or amount.is_in(payment)
-        return has_amount and all(has_whole_word(payment, word) for word in whole_words.split())
+        has_id = not id_part or has_id_part(payment, id_part)
+        return has_amount and has_id and all(has_whole_word(payment, word) for word in whole_words.split())
 
     return PaymentConditions(
         prefix=visit.text("prefix"),
@@ -48,12 +49,25 @@ def read_filter(visit: Visit) -> PaymentConditions:
         until=None if last == date.max else last + timedelta(days=1),
         state=outcome,
         amount=amount.minor_units if amount else None,
-        where=is_wanted if amount or whole_words else None,
+        where=is_wanted if amount or whole_words or id_part else None,
         leg_amount=visit.whole("leg"),  # in minor units; a single leg must have moved exactly this much
-        text=" ".join(word.strip(_PUNCTUATION) or word for word in words.split()),
+        text=" ".join(map(without_punctuation, words.split())),
         reference=visit.text("reference"),
         labels=read_label(visit.text("label")),
     )
+
+
+def without_punctuation(word: str) -> str:
+    """Return "Ann" for "Ann," and for "(Ann's)". A word that has nothing but punctuation stays as it is."""
+    return word.strip(PUNCTUATION).removesuffix("'s").removesuffix("’s") or word
+
+
+def has_id_part(payment: Payment, part: str) -> bool:
+    """Whether the id of a payment, or of what it captured or refunded, has this part: `payout:p1` has "p1", not "p"."""
+    named_ids = [leg.hold or leg.named_hold or leg.reverses for leg in payment.legs]
+    ids = " ".join([payment.transaction.tx_id, *named_ids])
+    # No letter or digit may touch the part. After a "#" comes the number of a leg.
+    return re.search(rf"(?<![^\W_]|#){re.escape(part.casefold())}(?![^\W_])", ids.casefold()) is not None
 
 
 def has_whole_word(payment: Payment, word: str) -> bool:

@@ -17,22 +17,39 @@ from typing import Final
 import attrs
 
 from bankd.base.text.currency_signs import is_known_sign, split_signs
-from bankd.client import Account, Payment
+from bankd.client import Account, Payment, PaymentState
+from bankd.client.rules.party import WHOLE_BANK
 from bankd.errors import InvalidArgument, NotAllowed
 from bankd.types import OPENING_ACCOUNT
 from bankd.web.console import notation
 from bankd.web.console.amounts import Amount, names_currency
 from bankd.web.console.days import split_day
-from bankd.web.console.filters import read_filter, read_label
+from bankd.web.console.filters import read_filter, read_label, without_punctuation
 from bankd.web.console.finding import ROWS, Found, find_accounts, find_named, has_name, owner_of
 from bankd.web.console.lists import PREVIEW_ROWS
 from bankd.web.console.page import Values, Visit
+from bankd.web.console.payment import figures
 from bankd.web.console.payment_list import find_payments
 
 SEARCH_CHARS_MAX: Final = 1000  # No id, reference or label is as long.
 SHARE: Final = 0.15  # the fraction of the page's search time that one search gets by default
 EXACT_SHARE: Final = 0.5  # With this much time, a search by reference or label may cover the whole history.
 TOTALS_SHARE: Final = 0.75  # A search by a payment's total is slow, because the client must add up the legs itself.
+
+# The states of payments that a word asks for, as in `lena refused`.
+_OUTCOMES_BY_WORD: Final = {
+    **dict.fromkeys(("refused", "declined", "rejected", "failed"), (PaymentState.REFUSED,)),
+    **dict.fromkeys(("held", "pending"), (PaymentState.HELD,)),
+    "released": (PaymentState.RELEASED,),
+    "expired": (PaymentState.EXPIRED,),
+    "refunded": (PaymentState.REFUNDED, PaymentState.PARTLY_REFUNDED),
+    "refund": (PaymentState.REFUND,),
+}
+# Words that select nothing, as in `ann was charged 21.60`. A customer who was "charged" may have seen only a hold.
+_FILLER: Final = re.compile(
+    r"charged?|paid|payment|spent|debited|captured|twice|was|were|got|is|an?|the|at|by|for|from|of|on|to", re.IGNORECASE
+)
+_COMMA_BEFORE_NUMBER: Final = re.compile(r"(?<=[^\W\d]),(?=\d)")  # as in `ann,21.60`
 
 # These two patterns only decide whether to show a hint for text that could not be parsed.
 #
@@ -57,34 +74,19 @@ class Section:
     query: Mapping[str, str]
     found: Found[Account] | Found[Payment]
     prefixes: Sequence[str] = ()  # The results link to the page of each of these account prefixes.
+    is_whole: bool = False  # The rows are whole payments, and not the lines of the account or prefix in `query`.
 
 
 async def search(visit: Visit) -> Values:
-    """Return the values for the page of results of the search text `q`.
-
-    The whole text is first tried as an identifier. Then a day such as "yesterday" is split off, and the rest is tried
-    as an amount and as words of a memo. Only if nothing is found are combinations tried: a name with words, and words
-    with an amount. A word that has found nothing as a day or as the name of an account is then tried as text.
-    """
+    """Return the values for the page of results of the search text `q`."""
     text = visit.text("q").strip()
     if len(text) > SEARCH_CHARS_MAX:
         raise ValueError(f"a search has at most {SEARCH_CHARS_MAX:,} characters")
     results = _Results(visit)
     if text:
         await results.read_as_identifier(text)
-        rest, day = split_day(text, notation.today())
-        if _LOOKS_LIKE_DATE.search(rest):
-            results.unread.append("write a day as yesterday, last Tuesday or 2026-11-30")
-        await results.read_as_amount(rest, day)
-        await results.read_as_words(rest, day)
-        if day is not None:
-            await results.read_as_words(text, None)  # In "Black Friday", the day is a word of the memo.
-        if not results.has_rows:
-            await results.read_as_combinations(rest, day)
-            if day is not None:  # as in `Black Friday 21.60` and `ann Good Friday 19.00`
-                await results.read_as_combinations(text, None)
-            if day is not None and not results.has_rows:  # A customer may be called Friday.
-                await results.read_as_name_and_amount(text, None)
+        await results.read_as_description(text)
+        await results.read_as_sentence(text)
     return {
         "text": text,
         "sections": [section for section in results.sections if section.found.rows],
@@ -103,12 +105,70 @@ class _Results:
     visit: Visit
     sections: list[Section] = attrs.field(factory=list)
     unread: list[str] = attrs.field(factory=list)  # hints for the user about text that could not be parsed
+    _outcome: str = ""  # the state that all payments must have, or ""
     _names: set[str] = attrs.field(factory=set)  # the words of the text that have matched the name of an account
     _shown: set[str] = attrs.field(factory=set)  # the ids of the payments in `sections`
 
     @property
     def has_rows(self) -> bool:
         return any(section.found.rows for section in self.sections)
+
+    async def read_as_description(self, text: str) -> None:
+        """Search for the text as a day, an amount, a name, and words of a memo.
+
+        A day such as "yesterday" is split off, and the rest is tried as an amount, as a name with words, and as words.
+        Only if nothing is found are other combinations tried. A word that has found nothing as a day or as the name of
+        an account is then tried as text.
+        """
+        rest, day = split_day(text, notation.today())
+        if _LOOKS_LIKE_DATE.search(rest):
+            self.unread.append("write a day as yesterday, last Tuesday or 2026-11-30")
+        await self.read_as_amount(rest, day)
+        # The name comes before the words, or another customer's "Annual fee" would hide Ann's fee from `ann fee`.
+        await self._read_as_name_and_words(rest, day)
+        await self.read_as_words(rest, day)
+        if day is not None:
+            await self.read_as_words(text, None)  # In "Black Friday", the day is a word of the memo.
+        await self._read_as_id_part(rest, day)
+        if not self.has_rows:
+            await self.read_as_combinations(rest, day)
+            if day is not None:  # as in `Black Friday 21.60` and `ann Good Friday 19.00`
+                if not self.has_rows:
+                    await self._read_as_name_and_words(text, None)
+                await self.read_as_combinations(text, None)
+            if day is not None and not self.has_rows:  # A customer may be called Friday.
+                await self.read_as_name_and_amount(text, None)
+
+    async def read_as_sentence(self, text: str) -> None:
+        """Search again without the words that memos and ids seldom have, if they name a state or nothing was found."""
+        outcomes: list[str] = []
+        kept = []
+        for word in _COMMA_BEFORE_NUMBER.sub(", ", text).split():
+            plain = without_punctuation(word).lower()
+            if plain in _OUTCOMES_BY_WORD:
+                outcomes += _OUTCOMES_BY_WORD[plain]
+            elif not _FILLER.fullmatch(plain):
+                kept.append(word)
+        rest = without_punctuation(kept[0]) if len(kept) == 1 else " ".join(kept)
+        if not outcomes and (self.has_rows or rest in ("", text)):
+            return
+        for outcome in dict.fromkeys(outcomes or [""]):
+            again = attrs.evolve(self, sections=[], unread=[], outcome=outcome)
+            if not outcome:
+                await again.read_as_identifier(rest)
+            await again.read_as_description(rest)
+            self.sections += again.sections
+
+    async def _read_as_id_part(self, text: str, day: date | None) -> None:
+        """Search `p1` for the payment `payout:p1`. That takes a scan, because only whole ids have an index."""
+        if len(text.split()) != 1 or text in self._shown or (self._is_amount(text) and not text.isdigit()):
+            return
+        had_rows = self.has_rows
+        with suppress(ValueError):  # `read_as_words` has already added a hint for this error.
+            time_share = SHARE if had_rows else EXACT_SHARE
+            await self._search_payments("with this part in their id", {"id_part": text}, day, time_share)
+            if had_rows and not self.sections[-1].found.rows:
+                self.sections.pop()  # In a large bank, each search for a name would end with an offer to scan on.
 
     async def read_as_identifier(self, text: str) -> None:
         """Search for the text as a transaction id, an account name or prefix, a reference, and a label."""
@@ -191,9 +251,7 @@ class _Results:
         return False
 
     async def read_as_combinations(self, text: str, day: date | None) -> None:
-        """Search for a name with words, and for words with an amount."""
-        if not self.has_rows:
-            await self._read_as_name_and_words(text, day)
+        """Search for words with an amount, and for words with a name at their end."""
         if not (self._names and self.has_rows):  # A name counts as a word only while nothing is found.
             await self._read_as_words_and_amount(text, day)
         amount, words = self._split_amount(text)
@@ -204,7 +262,7 @@ class _Results:
     async def _read_as_name_and_words(self, text: str, day: date | None) -> None:
         """Search `ann rent`, `ann today` and `ann rent 21.60` in Ann's accounts."""
         name, _, words = " ".join(text.split()).partition(" ")
-        if not name or not (words or day) or self._is_amount(text) or self._is_amount(words):
+        if not name or not (words or day or self._outcome) or self._is_amount(text) or self._is_amount(words):
             return
         searches = {f"with the words “{words}”" if words else "made": {"words": words}}
         amount, other_words = self._split_amount(words)
@@ -224,19 +282,20 @@ class _Results:
         description = _describe(amount, words)
         # If Ann is a customer, `ann 21.60` must not match another customer's "annual fee".
         if names := [word for word in words if word.removesuffix(":") in self._names]:
-            query["whole"] = " ".join(names)
+            query["whole"] = " ".join(map(without_punctuation, names))
             and_others = " and the other words" if names != words else ""
             description = f"of {amount} with the whole word “{query['whole']}”{and_others}"
         with suppress(ValueError, InvalidArgument):  # `read_as_words` has already added a hint for this error.
             await self._search_payments(description, query, day)
 
     def _split_amount(self, text: str) -> tuple[str, list[str]]:
-        """Return the amount at either end of a text, and the other words. Return ("", []) if either is missing."""
+        """Return the amount in a text, and the other words. Return ("", []) if either is missing."""
         words = text.split()
-        # Try the last two words as the amount, then the first two, the last one, and the first one.
-        cuts = (words[-2:], words[:-2]), (words[:2], words[2:]), (words[-1:], words[:-1]), (words[:1], words[1:])
-        for amount_words, rest in cuts:  # The currency may be a word of its own.
-            amount = " ".join(amount_words)
+        # The amount has two words if its currency is a word of its own. Try the ends of the text before its middle.
+        ends = [(start, count) for count in (2, 1) for start in (max(len(words) - count, 0), 0)]
+        middle = [(start, count) for count in (2, 1) for start in range(1, len(words) - count)]
+        for start, count in ends + middle:
+            amount, rest = " ".join(words[start : start + count]), words[:start] + words[start + count :]
             if rest and self._is_amount(amount):
                 return amount, rest
         return "", []
@@ -251,15 +310,16 @@ class _Results:
         has_currency = any(names_currency(word, self.visit.currencies) for word in words)
         return any(map(str.isalpha, "".join(words))) and not has_currency and "=" not in text
 
-    async def _search_customer(self, name: str, searches: Mapping[str, Mapping[str, str]], day: date | None) -> bool:
+    async def _search_customer(self, typed: str, searches: Mapping[str, Mapping[str, str]], day: date | None) -> bool:
         """Search the payments of each owner with this name. Return whether there is such an owner.
 
         `searches` maps the description of each search to its filters. All searches together get TOTALS_SHARE.
         """
-        named = await self._with_whole_name(name, ROWS)
-        owners = _owners(named, name)
-        if owners:
-            self._names.add(name)
+        for name in dict.fromkeys([typed, without_punctuation(typed)]):  # An id may end with a point, too.
+            named = await self._with_whole_name(name, ROWS)
+            if owners := _owners(named, name):
+                self._names.add(typed)
+                break
         for owner, (description, wanted) in product(owners, searches.items()):
             parameter = "prefix" if owner.endswith(":") else "id"  # An owner such as `wallet:ann` is a single account.
             query = {parameter: owner, **wanted}
@@ -321,6 +381,9 @@ class _Results:
         self, description: str, query: Mapping[str, str], day: date | None = None, time_share: float = SHARE
     ) -> None:
         """Add a `Section` with the heading "Payments DESCRIPTION". `query` has the filters as URL parameters."""
+        if self._outcome:
+            description = f"{description} with the outcome “{self._outcome}”"
+            query = {**query, "show": self._outcome}
         if day is not None:
             description = f"{description} on {day:%A}, {notation.day(day)}"
             query = {**query, "from": str(day), "to": str(day)}
@@ -328,14 +391,34 @@ class _Results:
         found = await find_payments(
             self.visit.bank, wanted, account=query.get("id"), limit=PREVIEW_ROWS, time_share=time_share
         )
-        self._add(f"Payments {description}", query, found)
+        # A payment of 21.60 from two accounts must not show as the 10.00 that one of them paid.
+        parts = [line for line in found.rows if self._hides_amount(line, query)]
+        own_lines = [line for line in found.rows if line not in parts]
+        self._add(f"Payments {description}", query, attrs.evolve(found, rows=own_lines))
+        if parts:
+            wholes = [whole for line in parts if (whole := await self.visit.bank.get_payment(line.tx_id))]
+            heading = f"Payments {description}, together with other accounts"
+            self._add(heading, query, Found(wholes, "", timed_out=False), is_whole=True)
 
-    def _add(self, heading: str, query: Mapping[str, str], found: Found[Payment]) -> None:
+    def _hides_amount(self, line: Payment, query: Mapping[str, str]) -> bool:
+        """Whether a customer's line is only a part of its payment, and does not show the amount in `query`."""
+        is_for_customer = "id" in query or "prefix" in query
+        is_part = len(line.legs) < len(WHOLE_BANK.counted_legs(line.transaction.legs))
+        if not (is_for_customer and is_part and "amount" in query):
+            return False
+        shown = [
+            (figure.currency, amount)
+            for figure in figures(line, query.get("prefix", ""))
+            for amount in (abs(figure.amount), figure.got, figure.paid, figure.within)
+        ]
+        return not Amount.read(query["amount"], self.visit.currencies).is_among(shown)
+
+    def _add(self, heading: str, query: Mapping[str, str], found: Found[Payment], *, is_whole: bool = False) -> None:
         """Add results, except for payments that are already shown. A duplicate would look like a double charge."""
         new = [payment for payment in found.rows if payment.tx_id not in self._shown]
         self._shown.update(payment.tx_id for payment in new)
         path = "account" if "id" in query else "payments"
-        self.sections.append(Section(heading, path, query, attrs.evolve(found, rows=new)))
+        self.sections.append(Section(heading, path, query, attrs.evolve(found, rows=new), is_whole=is_whole))
 
 
 def _describe(amount: str, words: Sequence[str]) -> str:

@@ -1,5 +1,6 @@
 """A node that sifts rows leaves out no payment that fits, by whichever rule the client finds that."""
 
+from functools import partial
 from random import Random
 
 import pytest
@@ -8,6 +9,7 @@ from bankd import open_bank
 from bankd.client import NO_FLOOR, TransactionRequest, legs
 from bankd.client.payments import row_source
 from bankd.client.payments.reader import PaymentReader
+from bankd.client.payments.search import Search
 from bankd.client.rules.lines import amounts_in
 from bankd.core.ledger.reads import history
 from bankd.storage.replica import history_search
@@ -50,7 +52,9 @@ def test_each_figure_finds_its_payments(bank):
 
 @EACH_AGE
 @pytest.mark.parametrize("seed", [0, *[pytest.param(seed, marks=pytest.mark.nightly) for seed in range(1, 12)]])
-def test_random_search_finds_the_same_with_hints_on_all_pages_on_some_and_on_none(bank, seed, monkeypatch):
+@pytest.mark.parametrize("for_console", [False, True])
+def test_random_search_finds_the_same_with_hints_on_all_pages_on_some_and_on_none(bank, seed, for_console, monkeypatch):
+    monkeypatch.setattr(Search, "begin", partial(Search.begin, for_console=for_console))
     random, may_sift = Random(seed), row_source.RowSource._may_sift
     monkeypatch.setattr(history_search, "REVERSAL_SCAN_BLOCKS_MAX", random.choice([1, 100]))
     write_history(bank, random, entries=12)
@@ -59,7 +63,12 @@ def test_random_search_finds_the_same_with_hints_on_all_pages_on_some_and_on_non
         monkeypatch.setattr(row_source.RowSource, "_may_sift", lambda *own: random.random() < share and may_sift(*own))
         return [*filter(None, pages(bank, search))]
 
+    holds = [*bank.iter_transfers(kinds=["hold"])]
     for search in draw_searches(bank, random, SCOPES, count=8 if seed else 2):
+        if for_console:
+            some = random.sample(holds, 8)
+            search |= {"amount": [*search.get("amount", [])[:8], *(hold.held or 1 for hold in some)]}
+            search |= {"until": random.choice([None, some[0].time_ns + 1]), "since": None}
         assert found(search, 0) == found(search, 1) == found(search, 0.5), search
 
 

@@ -5,6 +5,7 @@ import html
 import re
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
+from types import SimpleNamespace
 from urllib.parse import parse_qs, urlsplit
 
 import anyio
@@ -16,6 +17,7 @@ from starlette.testclient import TestClient
 from bankd import SyncBankClient
 from bankd.books import Chart
 from bankd.client import BankClient, PaymentsPage, Transfer, TransfersPage
+from bankd.client.payments.search import Search
 from bankd.local import free_ports
 from bankd.types import TransferStatus
 from bankd.web import create_app, places
@@ -111,14 +113,17 @@ def test_amount_is_not_found_in_a_currency_with_other_decimals(web):
 
 
 def test_search_that_has_not_reached_the_end_says_so_and_goes_on(web, monkeypatch):
-    list_payments = BankClient.list_payments
+    begin = Search.begin
 
-    async def with_an_empty_first_page(self, account, *, page_token, **options):
+    async def empty_page(*_):
+        return PaymentsPage((), "p_further", 1, stopped_early=True)
+
+    async def with_an_empty_first_page(bank, account, conditions, left_s, page_token, **options):
         if not page_token:
-            return PaymentsPage((), "p_further", 1, stopped_early=True)
-        return await list_payments(self, account, **options)
+            return SimpleNamespace(next_page=empty_page)
+        return await begin(bank, account, conditions, left_s, **options)
 
-    monkeypatch.setattr(BankClient, "list_payments", with_an_empty_first_page)
+    monkeypatch.setattr(Search, "begin", with_an_empty_first_page)
     monkeypatch.setattr(finding, "SEARCH_S", 0)
     first = web.get("/search?q=INV-1002")
     assert "The search has not reached the end" in text_of(first)
