@@ -196,6 +196,7 @@ class NodeStatus:
     # One sum for each currency that accounts use. It is None if no currency has a code.
     sums: tuple[CurrencySum, ...] | None = None
     holds: HoldsStatus | None = None  # None: no hold was ever placed
+    id_prefix: str = ""  # what the ids of the caller's writes may begin with; empty if any id will do
 
 
 @json_result

@@ -1,4 +1,4 @@
-"""Lend each request a client that carries its caller's token.
+"""Lend each request a client that carries its caller's token, or else its role.
 
 The nodes decide what a token may do, so callers with different tokens never share a client. Nothing is opened before
 the first request, because a mounted application gets no lifespan.
@@ -6,21 +6,19 @@ the first request, because a mounted application gets no lifespan.
 Anyone can send invented tokens. So only TRIES_AT_ONCE new tokens are verified at a time, and a client enters the pool
 only after a node has accepted its token.
 
-A bank without tokens would give everything to everyone who reaches this server, and it accepts any invented
-token, too. The setting `anonymous` says what everyone may do: nothing, "read" or "write". A request for more than that
-needs a token, and gets a client that refuses nodes without tokens (client/core/token_check.py).
+A bank without tokens, such as an embedded one, would give everything to everyone who reaches this server, and it
+accepts any invented token, too. So it is served only to a request with a `Person` (roles.py), whose role the node
+enforces. A client with a token refuses nodes without tokens (client/core/token_check.py).
 
 `bankd web` gives anonymous access only to its owner (base/system/port_owner.py). It marks the requests of all other
 callers, which are then served only with a token that a node recognises.
-
-The bank may also be embedded, in a folder or in memory. Such a bank has no tokens, so all requests share one client.
 """
 
 import os
 import re
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
-from typing import TYPE_CHECKING, Any, Final, Literal
+from typing import TYPE_CHECKING, Any, Final
 
 import anyio
 import anyio.to_thread
@@ -29,16 +27,15 @@ from anyio.lowlevel import RunVar
 from starlette.requests import Request
 
 from bankd.client import BankClient
-from bankd.client.toolkit.caller_clients import unbound, with_token
+from bankd.client.toolkit.caller_clients import unbound, with_role, with_token
 from bankd.client.toolkit.options import TIMEOUT_S, FilePath, parse_url
 from bankd.client.toolkit.tokens import NO_TOKENS, Token, has_tokens
 from bankd.embedded import MEMORY, WAIT_IF_ARCHIVED, is_url, make_node, make_shared_node, resolve_backup_wait
 from bankd.errors import Code, NodeError, NotAllowed, Overloaded, Refusal, Unavailable
+from bankd.web.roles import PERSON_KEY, Person
 
 if TYPE_CHECKING:
     from bankd.embedded.node import ManagedNode
-
-Anonymous = Literal["read", "write"] | None
 
 NOT_OWNER_KEY: Final = "bankd.not_owner"  # in the `state` of a request's scope: the refusal for a marked request
 
@@ -56,29 +53,40 @@ BANK_UNPROTECTED: Final = Refusal(
     Code.PERMISSION_DENIED,
     "BANK_UNPROTECTED",
     "this bank has no tokens, so it is not served here (give it TLS and tokens; or start "
-    '`bankd web` with --allow-remote-anonymous, or pass anonymous="read" to create_app)',
+    "`bankd web` with --allow-remote-anonymous, or pass roles to create_app)",
 )
 WRITES_NOT_ALLOWED: Final = Refusal(
     Code.PERMISSION_DENIED,
     "WRITES_NOT_ALLOWED",
-    "this bank answers without a token, so it is served only for reading (start `bankd web` with --allow-writes, or "
-    'pass anonymous="write" to create_app)',
+    "you may only read this bank (start `bankd web` with --allow-writes; or in an application, ask for a role that "
+    "writes, such as teller)",
 )
+_TOKENS_GONE: Final = Refusal(NO_TOKENS.code, NO_TOKENS.reason, "the bank no longer has tokens (try again)")
 _NO_ROOM: Final = Refusal(
     Code.RESOURCE_EXHAUSTED,
     "OVERLOADED",
-    f"the web server has no room for another token for now (it serves {CLIENTS_MAX} at once); nothing was written",
+    f"the web server has no room for another caller for now (it serves {CLIENTS_MAX} at once); nothing was written",
     retryable=True,
     retry_after_ms=1000,
 )
 
 
 @attrs.frozen
-class _Key:
-    """Identifies the requests that may share a client."""
+class _Holder:
+    """Whoever has this token. Tokens themselves compare by identity."""
 
     token: Token = attrs.field(eq=lambda token: token.text)
-    needs_tokens: bool  # Nodes without tokens must not get these requests.
+
+
+type _Key = _Holder | Person  # identifies the requests that may share a client
+
+
+@attrs.frozen
+class Lent:
+    """A client, as one request has it. If `may_write` is true, the node may still deny a write."""
+
+    bank: BankClient
+    may_write: bool
 
 
 @attrs.define(eq=False)
@@ -104,32 +112,30 @@ class _Pool:
 
 
 class Clients:
-    """The clients of one bank. The arguments are those of `create_app`, and so are the errors."""
+    """The clients of one bank. The arguments and the errors are those of `create_app`."""
 
     def __init__(
         self,
         where: FilePath,
-        anonymous: Anonymous,
         options: dict[str, Any],
         *,
+        has_roles: bool,
         create: bool = True,
         backup_wait: bool = WAIT_IF_ARCHIVED,
     ) -> None:
         backup_wait = resolve_backup_wait(where, None, backup_wait)
-        if anonymous not in (None, "read", "write"):
-            raise ValueError(f'anonymous must be None, "read" or "write", not {anonymous!r}')
-        self._anonymous = anonymous
+        self._had_tokens = False  # whether the bank had tokens when a node last told
         self._node = None  # the embedded node, or None if the bank is given by a URL
         if is_url(where):
             options = parse_url(os.fspath(where), **options)
         if given := [name for name in ("certificate", "key", "token") if options.get(name)]:
             raise ValueError(f"the web server takes no {given[0]}: it would lend its rights to everyone (leave it out)")
         if not is_url(where):
-            if anonymous is None:
-                raise ValueError('a bank in a folder or in memory has no tokens (pass anonymous="read" or "write")')
+            if not has_roles:
+                raise ValueError('a bank in a folder or in memory has no tokens (pass roles={"reader": is_staff})')
             if options.get("ca"):
                 raise ValueError("ca is for a server, and this bank is a folder (leave it out, or give a URL)")
-            self._node = _node_of(where, anonymous, options, create)
+            self._node = _node_of(where, options, create)
             self._node.backup_wait = backup_wait
             options = {**options, "endpoints": self._node.address, "local_node": self._node}
         self._template = BankClient(**options)  # All clients that are made from it are pinned to the same bank.
@@ -137,52 +143,65 @@ class Clients:
         self._pools = RunVar[_Pool]("pool")
 
     @asynccontextmanager
-    async def use(
-        self, token: Token, *, writes: bool = False, not_owner: Refusal | None = None
-    ) -> AsyncIterator[BankClient]:
-        """Lend the client of a token, which may be empty. A folder has no tokens, so there it is ignored.
+    async def use(self, token: Token, person: Person | Refusal, *, writes: bool = False) -> AsyncIterator[Lent]:
+        """Lend the client of a token, or that of the person if the request or the bank has no token.
 
-        With `not_owner`, the caller has no anonymous access, and gets that refusal if the bank has no tokens.
+        If the request has no person, `person` is the refusal that it gets from a bank without tokens.
 
         Raises:
-          NotAllowed: the token is missing or invalid, or the bank has none and `anonymous` does not allow this use.
-          Overloaded: there is no room for another token.
+          NotAllowed: the token is missing or invalid, or the bank has none and the person may not do this.
+          Overloaded: there is no room for another caller.
           BankError: no node answers.
         """
-        is_open = self._anonymous == "write" or (self._anonymous == "read" and not writes)
-        needs_tokens = not_owner is not None or not is_open
-        unprotected = (not_owner or WRITES_NOT_ALLOWED) if self._anonymous else BANK_UNPROTECTED
-        has_token = bool(token) and self._node is None
-        if needs_tokens and not has_token:
-            raise NotAllowed(TOKEN_NEEDED if await self.has_tokens() else unprotected)
         pool = self._pool()
+        key = await self._key_of(token, person, writes=writes)
         try:
-            if has_token:
-                key = _Key(token, needs_tokens)
-                caller = pool.callers.get(key) or await self._connect(pool, key)
-                pool.callers[key] = pool.callers.pop(key)  # Move the caller to the end, as the most recently used.
-            else:
-                caller = pool.without_token or await self._open_without_token(pool)
+            caller = await self._caller_of(pool, key)
             caller.users += 1
             try:
-                yield caller.client
+                yield Lent(caller.client, may_write=isinstance(key, _Holder) or key.may_write)
             finally:
                 caller.users -= 1
         except NotAllowed as error:
             if error.reason == NO_TOKENS.reason:
-                raise NotAllowed(unprotected) from error
+                self._had_tokens = False
+                raise NotAllowed(person if isinstance(person, Refusal) else _TOKENS_GONE) from error
+            if isinstance(key, Person) and error.code is Code.UNAUTHENTICATED:
+                raise NotAllowed(TOKEN_NEEDED) from error
             raise
+
+    async def _key_of(self, token: Token, person: Person | Refusal, *, writes: bool) -> _Key:
+        # If the bank has no tokens, a person's bearer token is that of the host application, and must not be sent.
+        if (
+            token
+            and self._node is None
+            and (isinstance(person, Refusal) or self._had_tokens or await self.has_tokens())
+        ):
+            return _Holder(token)
+        if isinstance(person, Person) and (person.may_write or not writes):
+            return person
+        unprotected = person if isinstance(person, Refusal) else WRITES_NOT_ALLOWED
+        raise NotAllowed(TOKEN_NEEDED if await self.has_tokens() else unprotected)
+
+    async def _caller_of(self, pool: _Pool, key: _Key) -> _Caller:
+        without_token = pool.without_token or await self._open_without_token(pool)  # This also opens a folder.
+        if isinstance(key, Person) and not key.role:
+            return without_token
+        caller = pool.callers.get(key) or await self._connect(pool, key)
+        pool.callers[key] = pool.callers.pop(key)  # Move the caller to the end, as the most recently used.
+        return caller
 
     async def has_tokens(self) -> bool:
         """Ask a node whether it has tokens. Raises BankError if no node answers."""
         pool = self._pool()
         try:
             caller = pool.without_token or await self._open_without_token(pool)
-            return has_tokens(await caller.client.cluster.node_status())
+            self._had_tokens = has_tokens(await caller.client.cluster.node_status())
         except NotAllowed as error:
-            if error.code is Code.UNAUTHENTICATED:
-                return True
-            raise
+            if error.code is not Code.UNAUTHENTICATED:
+                raise
+            self._had_tokens = True
+        return self._had_tokens
 
     async def aclose(self) -> None:
         """Close the clients, and release the folder. The next request opens them again, as after a restart."""
@@ -217,8 +236,8 @@ class Clients:
             return pool.without_token
 
     async def _connect(self, pool: _Pool, key: _Key) -> _Caller:
-        """Return a caller for a new token, and make room for it."""
-        if not _TOKEN.fullmatch(key.token.text):
+        """Return a caller for a new token or person, and make room for it."""
+        if isinstance(key, _Holder) and not _TOKEN.fullmatch(key.token.text):
             raise NotAllowed(TOKEN_NEEDED)
         if pool.waiting >= WAITING_MAX:
             raise Overloaded(_NO_ROOM)
@@ -230,11 +249,8 @@ class Clients:
             pool.waiting -= 1
 
     async def _verify_and_add(self, pool: _Pool, key: _Key) -> _Caller:
-        """Verify a token with a node, and add its client to the pool. If the pool is full, evict an idle client."""
-        try:
-            client = with_token(self._template, key.token, needs_tokens=key.needs_tokens)
-        except ValueError as error:  # The token would travel to another machine in plain text.
-            raise NotAllowed(Refusal(Code.UNAUTHENTICATED, "TOKEN_NEEDS_TLS", str(error))) from None
+        """Verify a caller with a node, and add its client to the pool. If the pool is full, evict an idle client."""
+        client = self._new_client(key)
         await client.open()
         try:
             await client.cluster.node_status()  # Every role may make this call.
@@ -252,14 +268,20 @@ class Clients:
         await client.aclose()
         return pool.callers.get(key) or await self._verify_and_add(pool, key)
 
+    def _new_client(self, key: _Key) -> BankClient:
+        if isinstance(key, Person):
+            return with_role(self._template, key.role, key.name)
+        try:
+            return with_token(self._template, key.token, needs_tokens=True)
+        except ValueError as error:  # The token would travel to another machine in plain text.
+            raise NotAllowed(Refusal(Code.UNAUTHENTICATED, "TOKEN_NEEDS_TLS", str(error))) from None
 
-def _node_of(where: FilePath, anonymous: Anonymous, options: dict[str, Any], create: bool) -> "ManagedNode":
+
+def _node_of(where: FilePath, options: dict[str, Any], create: bool) -> "ManagedNode":
     if where == MEMORY:
         return make_node(where, create=create)
-    # A read-only server must not create a bank: the empty bank would look as if all accounts were gone.
-    may_create = create and anonymous == "write"
     timeout_s = options.get("timeout_s", TIMEOUT_S)
-    return make_shared_node(where, cluster=options.get("cluster"), timeout_s=timeout_s, create=may_create)
+    return make_shared_node(where, cluster=options.get("cluster"), timeout_s=timeout_s, create=create)
 
 
 def clients_of(request: Request) -> Clients:
@@ -267,6 +289,7 @@ def clients_of(request: Request) -> Clients:
     return clients
 
 
-def client_for(request: Request, token: Token, *, writes: bool = False) -> AbstractAsyncContextManager[BankClient]:
-    """Lend a request the client of its token, as `Clients.use` does."""
-    return clients_of(request).use(token, writes=writes, not_owner=request.scope.get("state", {}).get(NOT_OWNER_KEY))
+def client_for(request: Request, token: Token, *, writes: bool = False) -> AbstractAsyncContextManager[Lent]:
+    """Lend a request the client of its token or its role, as `Clients.use` does."""
+    person = request.scope.get("state", {}).get(NOT_OWNER_KEY) or request.scope.get(PERSON_KEY, BANK_UNPROTECTED)
+    return clients_of(request).use(token, person, writes=writes)

@@ -12,6 +12,7 @@ from typing import Final
 
 from starlette.datastructures import Headers
 from starlette.requests import ClientDisconnect
+from starlette.responses import Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from bankd.base.text.hosts import AllowedHosts
@@ -19,6 +20,7 @@ from bankd.errors import BankError, Code, Refusal
 from bankd.web.problems import invalid, problem
 
 BODY_BYTES_MAX: Final = 1 << 20  # A payment of 1,000 legs with the longest ids takes less than half of this.
+_CLIENT_CLOSED_REQUEST: Final = 499  # nginx's status for it
 
 _POLICY: Final = (
     b"default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self' data:; connect-src 'self'; "
@@ -113,7 +115,9 @@ class Guard:
                     raise _TooLarge
             await self._app(scope, receive_within_limit, send_with_headers)
         except* ClientDisconnect:
-            pass  # A lost connection is no fault of the server, so it does not belong in the log.
+            # A lost connection does not belong in the log, but a host's middleware raises if it gets no response.
+            if not response_started:
+                await Response(status_code=_CLIENT_CLOSED_REQUEST)(scope, receive, send_with_headers)
         except* _TooLarge:
             if response_started:  # A slow page has sent its status already, so it can only end.
                 await send({"type": "http.response.body"})

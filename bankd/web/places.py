@@ -38,7 +38,7 @@ class Places:
 
     @asynccontextmanager
     async def take(self, caller: BankClient, *, wait: bool = False) -> AsyncIterator[None]:
-        """Hold a place. Each token has a client of its own, so the client stands for the caller.
+        """Hold a place. Each token or name has a client of its own, so the client stands for the caller.
 
         Raises:
           Overloaded: the caller has its share already. With `wait`, it waits for a place instead.
@@ -77,7 +77,7 @@ async def while_connected(receive: Receive) -> AsyncIterator[None]:
     """Cancel the block when the caller closes its connection. This discards what is left of the request's body.
 
     Raises:
-      ClientDisconnect: the block was cancelled. The middleware in guard.py then ends the request without a response.
+      ClientDisconnect: the block was cancelled. The middleware in guard.py then ends the request.
     """
 
     async def wait_gone() -> None:

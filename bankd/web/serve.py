@@ -1,7 +1,7 @@
 """Run the application with uvicorn, for `bankd web`.
 
-uvicorn starts each worker as a new process, and gives it only the name of a function. So the arguments of `create_app`
-travel in an environment variable.
+uvicorn starts each worker as a new process, and gives it only the name of a function. So the `WebOptions` travel
+in an environment variable.
 """
 
 import asyncio
@@ -12,22 +12,28 @@ import os
 import signal
 import socket
 import time
-from collections.abc import Callable, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack, suppress
 from multiprocessing import resource_tracker
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from threading import Event, Thread
 from typing import Final
 
+import attrs
 import uvicorn
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
 from bankd.base.system.os_sockets import enable_keepalive
 from bankd.base.system.port_owner import check_unix_user
+from bankd.embedded import WAIT_IF_ARCHIVED
 from bankd.errors import Code, OutcomeUnknown, Refusal
-from bankd.web.app import create_app
+from bankd.web.app import build_app
 from bankd.web.clients import NOT_OWNER_KEY
+from bankd.web.console.session import Sessions
 from bankd.web.problems import problem
+from bankd.web.roles import Person
 
 ARGUMENTS_VARIABLE: Final = "_BANKD_WEB_ARGUMENTS"
 HEAD_BYTES_MAX: Final = 64 * 1024  # of a request's line and headers
@@ -43,6 +49,29 @@ _CANCELLED_AT_STOP: Final = "Cancel %s running task(s)"
 _SECOND_ANSWER: Final = "can't handle event type"
 
 _STOPPING: Final = Refusal(Code.UNAVAILABLE, "SHUTTING_DOWN", "the web server is stopping (send the request again)")
+
+
+@attrs.frozen
+class WebOptions:
+    """What a worker builds its application from. All fields are plain JSON."""
+
+    bank: str
+    allowed_hosts: Sequence[str]
+    chart: str | None
+    session_key: str = attrs.field(repr=False)
+    no_backup_wait: bool
+    anonymous: str | None = "read"  # what callers may do if the bank has no tokens: "read", "write", or nothing
+    ended_sessions: str | None = None  # a folder in which several workers tell each other of sign-outs
+
+    def build(self) -> ASGIApp:
+        """Return the application. Raises ValueError if an option is invalid."""
+        person = None if self.anonymous is None else Person(may_write=self.anonymous == "write")
+        sessions = Sessions(self.session_key, None if self.ended_sessions is None else Path(self.ended_sessions))
+        # Only the parent process may create a bank. If a worker finds none, the data is gone, and a new bank would hide
+        # that.
+        create = False
+        backup_wait = False if self.no_backup_wait else WAIT_IF_ARCHIVED
+        return build_app(self.bank, person, sessions, self.allowed_hosts, self.chart, create, backup_wait)
 
 
 class ProtocolWithKeepalive(H11Protocol):
@@ -70,7 +99,7 @@ class ProtocolForOwner(ProtocolWithKeepalive):
 
 
 def serve(
-    arguments: Mapping[str, object],
+    options: WebOptions,
     host: str,
     port: int,
     *,
@@ -82,34 +111,37 @@ def serve(
     is_for_owner: bool,
     on_listening: Callable[[], None],
 ) -> None:
-    """Serve `create_app(**arguments)` until SIGTERM or Ctrl-C. The arguments must be plain JSON.
+    """Serve the application until SIGTERM or Ctrl-C.
 
     With `is_for_owner`, only root and the user who runs the server get the access that `anonymous` grants.
     """
-    os.environ[ARGUMENTS_VARIABLE] = json.dumps(arguments)
     Thread(target=_wait_listening, args=(host, port, on_listening), daemon=True).start()
     _treat_as_sigterm("SIGHUP")
-    if workers > 1:
-        _keep_terminal_signals_from_workers()
-    uvicorn.run(
-        f"{__name__}:app_of_worker",
-        factory=True,
-        host=host,
-        port=port,
-        workers=workers,
-        root_path=root_path,
-        ssl_certfile=certificate,
-        ssl_keyfile=key,
-        # Both use h11. With httptools, which uvicorn prefers, headers have no limit.
-        http=ProtocolForOwner if is_for_owner else ProtocolWithKeepalive,
-        h11_max_incomplete_event_size=HEAD_BYTES_MAX,
-        ws="none",
-        timeout_keep_alive=KEEP_ALIVE_S,
-        timeout_graceful_shutdown=STOP_S_MAX,
-        server_header=False,
-        access_log=access_log,
-        log_level="info" if access_log else "warning",
-    )
+    with ExitStack() as stack:
+        if workers > 1:
+            _keep_terminal_signals_from_workers()
+            folder = stack.enter_context(TemporaryDirectory(prefix="bankd-web-"))
+            options = attrs.evolve(options, ended_sessions=folder)
+        os.environ[ARGUMENTS_VARIABLE] = json.dumps(attrs.asdict(options))
+        uvicorn.run(
+            f"{__name__}:app_of_worker",
+            factory=True,
+            host=host,
+            port=port,
+            workers=workers,
+            root_path=root_path,
+            ssl_certfile=certificate,
+            ssl_keyfile=key,
+            # Both use h11. With httptools, which uvicorn prefers, headers have no limit.
+            http=ProtocolForOwner if is_for_owner else ProtocolWithKeepalive,
+            h11_max_incomplete_event_size=HEAD_BYTES_MAX,
+            ws="none",
+            timeout_keep_alive=KEEP_ALIVE_S,
+            timeout_graceful_shutdown=STOP_S_MAX,
+            server_header=False,
+            access_log=access_log,
+            log_level="info" if access_log else "warning",
+        )
 
 
 def app_of_worker() -> ASGIApp:
@@ -121,7 +153,7 @@ def app_of_worker() -> ASGIApp:
     outages = logging.getLogger("bankd.client.outages")
     outages.handlers = list(logging.getLogger("uvicorn").handlers)
     outages.setLevel(logging.INFO)  # for the end of an outage
-    app = create_app(**json.loads(os.environ[ARGUMENTS_VARIABLE]))
+    app = WebOptions(**json.loads(os.environ[ARGUMENTS_VARIABLE])).build()
 
     async def answer_even_if_stopped(scope: Scope, receive: Receive, send: Send) -> None:
         """Answer even if the request is cancelled at shutdown. uvicorn would answer 500, which callers do not retry."""

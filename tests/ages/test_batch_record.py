@@ -11,6 +11,7 @@ from bankd.errors import Exit
 from tests.bankctl.commands.club import LIST, ONCE, PAYEES, got
 from tests.bankctl.harness import bankctl
 from tests.web.console.browsing import console, read
+from tests.web.everyone import READERS
 
 pytestmark = [pytest.mark.processes, pytest.mark.slow]
 
@@ -64,7 +65,7 @@ def test_record_is_in_no_listing_and_on_no_page(bank, folder, tmp_path):
     bankctl("--data", str(folder), "export", str(tmp_path / "all.csv"))
     with (tmp_path / "all.csv").open() as file:
         assert [row["change"] for row in csv.DictReader(file) if row["from"] == "club"] == ["transfer"] * 3
-    with console(folder, anonymous="read") as web:
+    with console(folder, **READERS) as web:
         for path, query in (("/", {}), ("/payments", {}), ("/account", {"id": "club"}), ("/statement", {"id": "club"})):
             text = read(web, path, **query)
             assert ("420.00" in text, RECORD in text, "payment list" in text) == (True, False, False), path

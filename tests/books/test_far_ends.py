@@ -16,6 +16,7 @@ from bankd.wire.requests import decode_request
 from tests.bankctl.harness import ask
 from tests.books.export.banks import Books
 from tests.core.ledger.bank import batch, create
+from tests.web.everyone import WRITERS
 
 pytestmark = pytest.mark.slow
 
@@ -84,7 +85,7 @@ def test_request_with_any_time_since_none_can_name_that_day(time_ns):
 
 @pytest.fixture(scope="module")
 def web():
-    with TestClient(create_app(":memory:", anonymous="write", chart=CHART, timeout_s=60), "http://localhost") as web:
+    with TestClient(create_app(":memory:", **WRITERS, chart=CHART, timeout_s=60), "http://localhost") as web:
         for key, (path, body) in enumerate(
             [
                 ("accounts", {"account": "ext", "initial_balance": 9_00}),

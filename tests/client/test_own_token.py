@@ -11,6 +11,7 @@ from tests.bankctl.harness import bankctl
 from tests.client.drivers.interrupts import variables_with
 from tests.client.every_client import every_client
 from tests.client.fake_server import Refuse
+from tests.web.everyone import WRITERS
 
 TOKEN, OTHER_TOKEN = make_token(bytes(range(32))), make_token(bytes(range(1, 33)))
 PAY = legs.transfer("a", "b", 1)
@@ -111,14 +112,14 @@ def test_bankctl_refuses_its_token_without_printing_it(server):
 
 def test_web_server_refuses_the_token_of_its_caller(server):
     headers = {"authorization": f"Bearer {TOKEN}", "idempotency-key": TOKEN}
-    with TestClient(create_app(f"bank://{server.address}", anonymous="write", allowed_hosts=["testserver"])) as http:
+    with TestClient(create_app(f"bank://{server.address}", **WRITERS, allowed_hosts=["testserver"])) as http:
         answer = http.post("/v1/transfers", json={"source": "a", "target": "b", "amount": 1}, headers=headers)
     assert (answer.status_code, answer.json()["reason"], TOKEN in answer.text) == (422, "TOKEN_IN_WRITE", False)
 
 
 def test_web_server_shows_the_rows_of_a_refusal_whose_key_only_looks_like_a_token(server):
     payment, headers = {"source": "b", "target": "a", "amount": 1}, {"idempotency-key": OTHER_TOKEN}
-    with TestClient(create_app(f"bank://{server.address}", anonymous="write", allowed_hosts=["testserver"])) as http:
+    with TestClient(create_app(f"bank://{server.address}", **WRITERS, allowed_hosts=["testserver"])) as http:
         answer = http.post("/v1/transfers", json=payment, headers=headers)
     assert (answer.status_code, answer.json()["transaction"]["reason"]) == (402, "INSUFFICIENT_FUNDS")
 
@@ -130,7 +131,7 @@ def test_no_frame_of_the_web_server_shows_a_token_or_a_session(server, monkeypat
     async def fail(*arguments, **options):
         raise ZeroDivisionError
 
-    app = create_app(f"bank://{server.address}", anonymous="write", allowed_hosts=["testserver"])
+    app = create_app(f"bank://{server.address}", **WRITERS, allowed_hosts=["testserver"])
     with TestClient(app, headers={"origin": "http://testserver"}, follow_redirects=False) as http:
         session = http.post("/sign-in", data={"token": TOKEN}).cookies["bankd_session"].strip('"')
         http.portal.call(app.state.clients.aclose)

@@ -33,6 +33,7 @@ from tests.embedded.backup_wait import store as store
 from tests.embedded.helpers import balances, free_address, not_waiting, share, waiting
 from tests.shipper.harness import ends, pay, restored_ids
 from tests.waiting import GIVE_UP_S, wait_for_error
+from tests.web.everyone import READERS
 
 slow = pytest.mark.slow
 WAYS_THROUGH = "backup=", "bankctl --data FOLDER backup run ", "backup_wait=False", "--no-backup-wait"
@@ -74,7 +75,7 @@ def test_job_without_the_backup_is_refused_unless_it_passes_false(stopped, share
 
 
 def test_true_without_backup_is_refused_unless_the_folder_has_an_archive(folder, archive):
-    openers = partial(open_bank, folder), partial(create_app, folder, anonymous="read")
+    openers = partial(open_bank, folder), partial(create_app, folder, **READERS)
     for opener in openers:
         with pytest.raises(ValueError, match="has no archive"):
             opener(backup_wait=True)
@@ -595,7 +596,7 @@ def test_bankctl_warns_of_its_flag_without_a_folder():
 @slow
 @pytest.mark.parametrize(("backup_wait", "status"), [(True, 503), (False, 200)])
 def test_web_application_follows_the_same_rule(backup_wait, status, stopped):
-    app = create_app(stopped, anonymous="read", backup_wait=backup_wait)
+    app = create_app(stopped, **READERS, backup_wait=backup_wait)
     with TestClient(app, base_url="http://localhost") as client:
         assert client.get("/v1/accounts/bob").status_code == status
 

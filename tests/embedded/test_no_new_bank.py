@@ -14,6 +14,7 @@ from bankd.errors import DataDirUnusable, Exit
 from bankd.web import create_app, serve
 from tests.bankctl.harness import COMMANDS, bankctl
 from tests.embedded.helpers import free_address
+from tests.web.everyone import WRITERS
 
 shared_or_not = pytest.mark.parametrize("shared", [False, True])
 
@@ -101,7 +102,7 @@ def assert_write_finds_no_bank(app, folder):
 
 
 def test_application_does_not_replace_a_bank_that_is_lost_before_its_first_request(folder):
-    app = create_app(folder, anonymous="write")
+    app = create_app(folder, **WRITERS)
     shutil.rmtree(folder)
     assert_write_finds_no_bank(app, folder)
 

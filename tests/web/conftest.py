@@ -57,13 +57,13 @@ def secured_url(tmp_path_factory):
 
 
 @contextmanager
-def secured_node(folder, more_callers=""):
+def secured_node(folder, more_callers="", required=True):
     """A node that needs one of TOKENS. `more_callers` is added to its file of callers."""
     callers = [f'[{name}]\n{rights}\ntoken = "{hash_token(TOKENS[name])}"\n' for name, rights in CALLERS.items()]
     (folder / "tokens.toml").write_text("".join(callers) + more_callers)
     files = Certificates(folder).issue(node("n1"))
     settings = {
-        "auth": f'tokens = "{folder / "tokens.toml"}"',
+        "auth": f'tokens = "{folder / "tokens.toml"}"\nrequired = {str(required).lower()}',
         "tls": f'ca = "{files.ca}"\ncertificate = "{files.certificate}"\nkey = "{files.key}"',
     }
     with running_node(folder, settings, f"&ca={files.ca}", TOKENS["admin"]) as url:

@@ -7,6 +7,7 @@ import pytest
 from bankd.web import create_app
 from tests import ROOT
 from tests.web.checked_api import api_of
+from tests.web.everyone import WRITERS
 
 pytestmark = pytest.mark.slow
 
@@ -20,7 +21,7 @@ PAYMENTS = {
 
 @pytest.fixture
 def api():
-    for api in api_of(create_app(":memory:", anonymous="write", timeout_s=60)):
+    for api in api_of(create_app(":memory:", **WRITERS, timeout_s=60)):
         accounts = [{"kind": "open", "account": name, "floor": "none"} for name in ("ann", "ben", "shop", "vat")]
         yen = [{"kind": "open", "account": name, "currency": "JPY"} for name in ("kai", "yui")]
         api.post(

@@ -22,6 +22,7 @@ from tests.client.fake_server import FakeServer
 from tests.project.pages import blocks
 from tests.waiting import wait_until
 from tests.web.checked_api import PAYMENT, api_of
+from tests.web.everyone import READERS, WRITERS
 from tests.web.server import serving
 
 
@@ -74,7 +75,7 @@ def test_bankctl_warns_and_http_has_a_field(restored):
     assert bankctl(*watch, "-q").err.startswith("warning: the bank was restored")
     ran = bankctl(*watch, "-o", "json")
     assert (ran.exit, ran.json["tx_id"], ran.error["rollback"]) == (Exit.OK, "new", told)
-    for api in api_of(create_app(restored.folder, anonymous="read")):
+    for api in api_of(create_app(restored.folder, **READERS)):
         assert api.get("changes", after=restored.lost)["rollback"] == told
         assert "rollback" not in api.get("changes", after=restored.kept)
 
@@ -179,7 +180,7 @@ def test_the_webhook_goes_on_if_a_restore_has_lost_only_entries_without_a_change
 
 def test_a_web_server_answers_503_and_asks_for_its_restart():
     with FakeServer() as old, FakeServer(old.bank, node_id="n2") as second, FakeServer(cluster_id=8) as new:
-        for api in api_of(create_app(f"bank://{old.address},{second.address},{new.address}", anonymous="write")):
+        for api in api_of(create_app(f"bank://{old.address},{second.address},{new.address}", **WRITERS)):
             api.get("accounts")
             old.stop()
             second.stop()
@@ -191,7 +192,7 @@ def test_a_web_server_answers_503_and_asks_for_its_restart():
 
 def test_a_new_caller_stays_with_the_bank_until_the_web_server_is_restarted():
     with FakeServer() as node:
-        app, node.bank_number = create_app(f"bank://{node.address}", anonymous="write"), 5
+        app, node.bank_number = create_app(f"bank://{node.address}", **WRITERS), 5
         for api in api_of(app):
             api.get("accounts", token="alice")
             node.bank_number = 6

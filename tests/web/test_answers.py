@@ -13,12 +13,13 @@ from bankd.web import create_app
 from bankd.web.api.openapi import document
 from tests.web.checked_api import CHART, JSON, OPERATIONS, PAYMENT, api_of
 from tests.web.conftest import TOKENS
+from tests.web.everyone import READERS, WRITERS
 
 
 @pytest.fixture(scope="module")
 def api():
     """The tests share this bank, so each has keys of its own."""
-    for api in api_of(create_app(":memory:", anonymous="write", chart=CHART, timeout_s=60)):
+    for api in api_of(create_app(":memory:", **WRITERS, chart=CHART, timeout_s=60)):
         for name in ("ann", "shop", "gift:1", "gift:2", "gift:é&+"):
             api.post("accounts", quote(name), {"account": name, "initial_balance": 10_000})
         for key in "123":
@@ -211,8 +212,9 @@ def test_a_dry_run_tries_transactions_in_order_and_records_nothing(api):
 
 
 def test_a_server_that_only_reads_makes_dry_runs_and_says_that_it_has_no_chart():
-    for api in api_of(create_app(":memory:", anonymous="read", timeout_s=60)):
-        assert api.post("dry-runs", None, {"transactions": [{"legs": [{"kind": "open", "account": "a"}]}]})[1]["ok"]
+    for api in api_of(create_app(":memory:", **READERS, timeout_s=60)):
+        _, run = api.post("dry-runs", None, {"transactions": [{"legs": [{"kind": "open", "account": "a"}]}]})
+        assert (run["results"][0]["ok"], run["denied"]) == (True, True)  # as for a reader's token
         assert "--chart" in api.call("GET", "balance-sheet?month=2020-01")[1]["detail"]
 
 

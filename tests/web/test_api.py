@@ -19,11 +19,12 @@ from bankd.web.api import operations
 from bankd.web.api.openapi import EXAMPLES, document
 from tests.web.checked_api import CHART, JSON, OPERATIONS, PAYMENT, api_of, without_moments
 from tests.web.conftest import TOKENS
+from tests.web.everyone import READERS, WRITERS
 
 
 @pytest.fixture
 def empty():
-    yield from api_of(create_app(":memory:", anonymous="write", chart=CHART, timeout_s=60))
+    yield from api_of(create_app(":memory:", **WRITERS, chart=CHART, timeout_s=60))
 
 
 def with_accounts(api):
@@ -40,7 +41,7 @@ def api(empty):
 @pytest.fixture(scope="module")
 def unchanged():
     """A bank for requests that must record nothing."""
-    for api in api_of(create_app(":memory:", anonymous="write", timeout_s=60)):
+    for api in api_of(create_app(":memory:", **WRITERS, timeout_s=60)):
         yield with_accounts(api)
         assert len(api.get("changes", after=0)["changes"]) == 2
 
@@ -496,7 +497,7 @@ def test_a_tenant_spends_only_from_its_own_accounts(secured_url):
 
 @pytest.mark.slow
 def test_a_mounted_application_opens_its_folder_at_the_first_request(tmp_path):
-    outer, app = FastAPI(), create_app(tmp_path / "bank", anonymous="read", timeout_s=60)
+    outer, app = FastAPI(), create_app(tmp_path / "bank", **READERS, timeout_s=60)
     outer.mount("/my/bank", app)
     with TestClient(outer, "http://localhost") as http:
         assert http.get("/my/bank/v1/openapi.json").json()["servers"] == [{"url": "/my/bank"}]

@@ -31,7 +31,7 @@ def start(tmp_path, monkeypatch, capsys, open_url, secured_url):
     for name in ("web", "other"):
         certificates.issue(client(name))
     served = {}
-    monkeypatch.setattr(serve, "serve", lambda arguments, *_, **__: served.update(arguments))
+    monkeypatch.setattr(serve, "serve", lambda options, *_, **__: served.update(anonymous=options.anonymous))
     monkeypatch.setattr("bankd.cli.web_start.check_port", lambda host, port: None)
 
     def start(line):

@@ -11,6 +11,7 @@ from bankd.web.clients import Clients
 from bankd.web.guard import BODY_BYTES_MAX
 from tests.client.fake_server import FakeServer
 from tests.web.conftest import TOKENS
+from tests.web.everyone import READERS
 
 pytestmark = pytest.mark.slow
 
@@ -85,7 +86,7 @@ async def test_a_new_token_takes_the_place_of_an_unused_one_only(secured_url, mo
 @pytest.mark.parametrize(
     ("bank", "arguments", "message"),
     [
-        (":memory:", {}, "pass anonymous="),
+        (":memory:", {}, "pass roles="),
         (":memory:", {"anonymous": True}, "anonymous must be"),
         (":memory:", {"anonymous": "read", "allowed_hosts": "bank.example"}, "must be a list"),
         ("bank://127.0.0.1:1", {"token": "t"}, "takes no token"),
@@ -99,7 +100,7 @@ def test_wrong_arguments_are_refused_at_once(bank, arguments, message):
 
 @pytest.fixture
 def http():
-    app = create_app(":memory:", anonymous="read", allowed_hosts=["Bank.example"])
+    app = create_app(":memory:", **READERS, allowed_hosts=["Bank.example"])
 
     @app.post("/length")
     async def length(request: Request):

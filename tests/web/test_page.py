@@ -13,7 +13,6 @@ from threading import Thread
 import pytest
 from fastapi.testclient import TestClient
 
-from bankd.embedded import open_bank
 from bankd.web import create_app
 from docs.generators.routes_table import PAGE, with_routes
 from tests import ROOT
@@ -22,6 +21,7 @@ from tests.project.pages import blocks
 from tests.requirements import needs
 from tests.waiting import wait_until
 from tests.web.checked_api import without_moments
+from tests.web.everyone import WRITERS
 from tests.web.server import serving
 
 
@@ -101,7 +101,7 @@ def test_the_table_has_every_route():
 
 def test_the_table_and_the_schema_advise_the_same_key_after_any_5xx(tmp_path):
     [row] = [line for line in PAGE.read_text().splitlines() if "**may have paid**" in line]
-    with TestClient(create_app(tmp_path, anonymous="write"), "http://localhost") as http:
+    with TestClient(create_app(tmp_path, **WRITERS), "http://localhost") as http:
         description = http.get("/v1/openapi.json").json()["info"]["description"]
     [paragraph] = [line for line in description.splitlines() if "may have taken effect" in line]
     for advice in row, paragraph:
@@ -110,24 +110,13 @@ def test_the_table_and_the_schema_advise_the_same_key_after_any_5xx(tmp_path):
 
 def test_the_encoded_key_names_the_id_that_the_page_shows(tmp_path):
     tx_id, key = re.search(r"send the id `(\S+)` as `(\S+)`", " ".join(PAGE.read_text().split())).groups()
-    with TestClient(create_app(tmp_path, anonymous="write"), "http://localhost") as http:
+    with TestClient(create_app(tmp_path, **WRITERS), "http://localhost") as http:
         body = {"legs": [{"kind": "open", "account": "ann"}]}
         assert http.post("/v1/transactions", json=body, headers={"Idempotency-Key": key}).json()["tx_id"] == tx_id
 
 
-def test_the_mounted_application_answers_only_those_who_are_signed_in(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    open_bank("my-bank").close()
-    names = {"is_signed_in": lambda request: "x-staff" in request.headers}
-    exec(python_with("app.mount"), names)
-    with TestClient(names["app"], "http://shop.example") as http:
-        assert [http.get(path).status_code for path in ("/bank/", "/bank/v1/accounts")] == [401, 401]
-        assert http.get("/bank/v1/accounts", headers={"X-Staff": "1"}).json()["accounts"] == []
-        http.portal.call(names["app"].routes[-1].app.state.clients.aclose)
-
-
 def test_the_transaction_adds_a_currency_and_pays(tmp_path):
     [body] = [json.loads(block) for block in blocks(PAGE, "json") if '"legs"' in block]
-    with TestClient(create_app(tmp_path, anonymous="write"), "http://localhost") as http:
+    with TestClient(create_app(tmp_path, **WRITERS), "http://localhost") as http:
         assert http.post("/v1/transactions", json=body, headers={"Idempotency-Key": "a"}).json()["ok"]
         assert http.get("/v1/accounts/usd:ann").json()["balance"] == "1500000"

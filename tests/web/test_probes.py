@@ -8,6 +8,7 @@ from starlette.testclient import TestClient
 from bankd import open_bank
 from bankd.web import create_app, probes
 from tests.web.conftest import secured_node
+from tests.web.everyone import READERS
 
 pytestmark = pytest.mark.slow
 
@@ -33,7 +34,7 @@ def test_server_is_ready_while_a_node_responds(tmp_path, monkeypatch):
 
 
 def test_server_becomes_ready_when_its_folder_has_a_bank(tmp_path):
-    with TestClient(create_app(tmp_path, anonymous="read"), "http://localhost") as web:
+    with TestClient(create_app(tmp_path, **READERS), "http://localhost") as web:
         assert statuses(web) == (200, 503)
         assert str(tmp_path) not in web.get("/readyz").text
         open_bank(tmp_path).close()

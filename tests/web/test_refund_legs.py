@@ -7,6 +7,7 @@ from bankd.types import LEGS_MAX
 from bankd.web import create_app
 from bankd.web.api.openapi import document
 from tests.web.checked_api import api_of
+from tests.web.everyone import WRITERS
 
 pytestmark = pytest.mark.slow
 
@@ -16,7 +17,7 @@ LARGE = 2**53 + 1  # JavaScript would round it.
 
 @pytest.fixture
 def api():
-    for api in api_of(create_app(":memory:", anonymous="write", timeout_s=60)):
+    for api in api_of(create_app(":memory:", **WRITERS, timeout_s=60)):
         accounts = [{"kind": "open", "account": name, "floor": "none"} for name in ("ann", "shop", "vat")]
         api.post("transactions", "open", {"legs": accounts})
         pay(api, "order-7", TICKETS)

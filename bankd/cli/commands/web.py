@@ -7,7 +7,9 @@ local socket.
 import os
 from collections.abc import Sequence
 from contextlib import ExitStack
-from typing import Any, Final
+from typing import Final
+
+import attrs
 
 from bankd.base.terminal.command_line import command
 from bankd.base.terminal.output import warn_ignored
@@ -68,7 +70,8 @@ def web(
     redirect /bank to /bank/, because the links of the console are relative.
 
     A sign-in to the console is valid only at the server that made it, until that server exits. To share sign-ins, give
-    all servers the same secret of 32 or more random characters in the variable BANKD_WEB_SESSION_KEY.
+    all servers the same secret of 32 or more random characters in the variable BANKD_WEB_SESSION_KEY. Only
+    the server that saw a sign-out then refuses a copy of its cookie, and only until that server exits.
 
     SIGHUP stops a server that has one worker. With several workers, SIGHUP restarts them.
 
@@ -82,8 +85,7 @@ def web(
     from bankd.base.system.os_process import raise_open_files_max
     from bankd.embedded import is_url
     from bankd.status import AuthMode
-    from bankd.web.app import create_app
-    from bankd.web.serve import serve
+    from bankd.web.serve import WebOptions, serve
 
     root_path = web_start.valid_root_path(root_path or "")
     is_folder = not is_url(bank)
@@ -94,15 +96,8 @@ def web(
         )
     try:
         host, port = split_address(listen)
-        arguments: dict[str, Any] = {"bank": bank, "allowed_hosts": [host_name(listen), *allow_host]}
-        arguments |= {"chart": chart, "session_key": web_start.session_key()}  # All workers get this key.
-        # Only this process may create a bank. If a worker finds no bank, the data is gone, and a new bank would hide
-        # that.
-        arguments["create"] = False
-        if no_backup_wait:
-            arguments["backup_wait"] = False
-        # This only validates the arguments. Each worker builds its own application.
-        create_app(**arguments, anonymous="read")
+        options = WebOptions(bank, [host_name(listen), *allow_host], chart, web_start.session_key(), no_backup_wait)
+        options.build()  # This only validates the options. Each worker builds its own application.
     except ValueError as error:
         raise UsageError(str(error)) from None
     if no_backup_wait and not is_folder:
@@ -124,7 +119,7 @@ def web(
         if is_folder:
             opened.enter_context(web_start.open_folder(bank, allow_writes=allow_writes, no_backup_wait=no_backup_wait))
         serve(
-            arguments | {"anonymous": anonymous},
+            attrs.evolve(options, anonymous=anonymous),
             host,
             port,
             workers=workers,

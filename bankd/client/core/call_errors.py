@@ -56,9 +56,9 @@ def too_old(node_id: str, software: str) -> Refusal:
     return Refusal(Code.FAILED_PRECONDITION, PROGRAM_TOO_OLD, message, metadata={"nodes": node_id})
 
 
-def unsupported_node(node_id: str, software: str) -> Refusal:
-    """Return the refusal of a node that lacks `Feature.BASE`, and so would silently drop fields such as a memo."""
-    message = f"{node_id} runs {software}, and this client needs bankd 0.12.0 or later; nothing was sent"
+def unsupported_node(node_id: str, software: str, needed: str) -> Refusal:
+    """Return the refusal of a node that lacks a needed feature, and so would silently drop fields such as a memo."""
+    message = f"{node_id} runs {software}, and this client needs bankd {needed} or later; nothing was sent"
     return Refusal(Code.FAILED_PRECONDITION, PROGRAM_TOO_OLD, message, metadata={"nodes": node_id})
 
 

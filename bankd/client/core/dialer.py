@@ -31,6 +31,7 @@ class Dialer:
     def __init__(self, options: ClientOptions, *, traced: bool) -> None:
         self.timeout_s = options.timeout_s  # of the latest call
         self._token = options.token
+        self._caller_role, self._caller_name = options.caller_role, options.caller_name
         self._credentials = options.credentials  # for TLS; None without it
         self._outages = options.outages
         self._known = options.known  # what the client knows about its cluster, including the Hello to send
@@ -73,4 +74,5 @@ class Dialer:
     def greet(self, connection: Connection) -> None:
         """Queue the client's Hello on a connection that the driver has opened."""
         if connection.state is not ConnectionState.CLOSED:
-            connection.send_hello(attrs.evolve(self._known.hello, credentials=self._token.text.encode()))
+            hello = attrs.evolve(self._known.hello, caller_role=self._caller_role, caller_name=self._caller_name)
+            connection.send_hello(attrs.evolve(hello, credentials=self._token.text.encode()))

@@ -205,6 +205,8 @@ class ClientOptions:
     local_node: LocalNode | None = None
     follow_leader: bool = True
     needs_tokens: bool = False  # Refuse nodes that have no tokens (core/token_check.py).
+    caller_role: str = ""  # A web server without a token limits its user to this role, and has this name recorded.
+    caller_name: str = ""
     credentials: "Credentials | None" = attrs.field(default=attrs.Factory(_load_credentials, takes_self=True))
     clock_ns: Callable[[], int] = attrs.field(default=attrs.Factory(_wall_clock, takes_self=True))
     id_prefix: str = attrs.field(default="", converter=check_id_prefix)

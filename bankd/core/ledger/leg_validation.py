@@ -128,7 +128,7 @@ def transactions_well_formed(command: SubmitTransactions) -> bool:
     return (
         bool(sent.tx_ids)
         and (_columns_fit_fast_path(sent) or not any(map(validate_transaction, sent)))
-        and (not command.caller or texts_well_formed((command.caller,), STORED["caller"].limit))
+        and is_caller_name(command.caller)
     )
 
 
@@ -407,3 +407,8 @@ def _contradiction(kind: LegKind, values: Values) -> str:
 def _with_position(refusal: Refusal, prefix: str, **metadata: str) -> Refusal:
     """Return the refusal with the position of the invalid transaction or leg in its message and metadata."""
     return attrs.evolve(refusal, message=prefix + refusal.message, metadata={**refusal.metadata, **metadata})
+
+
+def is_caller_name(name: str) -> bool:
+    """Whether a row can store this as its caller (K34). An empty name stands for no caller."""
+    return not name or texts_well_formed((name,), STORED["caller"].limit)

@@ -77,6 +77,7 @@ _UNFILTERED_ANSWERS: Final = {
 _SHOWN_OF_STATUS: Final = (
     *("cluster", "cluster_id", "node_id", "incarnation", "role", "term", "leader_id", "members", "refilling"),
     *("last_index", "commit_index", "applied_index", "catches_up", "version", "cluster_version", "cluster_version_max"),
+    "id_prefix",
 )
 _HIDDEN_OF_STATUS: Final = ("imbalance", "accounts", "transfers", "uptime_ms", "fsync_p99_us", "waiting_calls")
 _ID_TAKEN: Final = ("client_tx_id",)  # the only field that an id conflict names if more would reveal too much

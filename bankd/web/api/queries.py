@@ -185,7 +185,7 @@ class TrialBalanceQuery(NoQuery, total=False):
 
 class ChangesQuery(NoQuery, total=False):
     after: Annotated[str, about("A `position`, or 0 for the beginning. Without it, the page begins now.")]
-    wait_s: Annotated[float, Field(ge=0, le=WAIT_S_MAX, description="Seconds to wait if there is no change yet.")]
+    wait_s: Annotated[float, Field(ge=0, le=WAIT_S_MAX, description="The most seconds to wait for a change.")]
     account: Id
     kinds: Kinds
     limit: Limit

@@ -78,7 +78,8 @@ class _Endpoint:
         content_type = request.headers.get("content-type", "").partition(";")[0].strip().lower()
         if operation.has_body and content_type != "application/json":
             return problem(invalid("CONTENT_TYPE_INVALID", "the body needs Content-Type: application/json"), 415)
-        async with client_for(request, _token_of(request), writes=operation.writes) as bank:
+        async with client_for(request, _token_of(request), writes=operation.writes) as lent:
+            bank = lent.bank
             if operation.writes:
                 keys = [value for name, value in request.headers.raw if name == b"idempotency-key"]
                 arguments["key"] = read_key(keys)
@@ -101,6 +102,8 @@ class _Endpoint:
             query = resumed(operation.path, query)  # This expands a `next` token into the next page's parameters.
         given = await self._parse_input(operation, request, query)
         limiter = operation.places
+        if limiter is LONG_POLLS and "wait_s" in given:
+            given["wait_s"] = min(given["wait_s"], request.app.state.poll_s_max)
         try:
             # Slow operations have a concurrency limit. A poll that does not wait is fast, and is exempt.
             if limiter is None or (limiter is LONG_POLLS and not given.get("wait_s")):

@@ -8,12 +8,12 @@ from collections.abc import Sequence
 from datetime import date, timedelta
 from typing import Final
 
-from bankd.base.text.shell import shell_command
 from bankd.client import Account, BankClient, Payment, Transfer
-from bankd.types import AccountState, LegKind
-from bankd.values.times import to_datetime
+from bankd.types import LegKind
 from bankd.web.console import notation
-from bankd.web.console.filters import OUTCOMES, read_filter
+from bankd.web.console.actions.flow import done_values, is_offered
+from bankd.web.console.actions.freeze import Freeze, name_for
+from bankd.web.console.filters import read_filter
 from bankd.web.console.finding import ROWS, Found, fill, find_holds
 from bankd.web.console.page import HISTORY_S, Values, Visit
 from bankd.web.console.payment import opening_of
@@ -48,11 +48,11 @@ async def account(visit: Visit) -> Values:
         holds = await find_holds(
             bank, shown_account.account, limit=PREVIEW_ROWS, time_share=0.25, at_least=shown_account.index
         )
-    new_state = "open" if shown_account.state is AccountState.FROZEN else "frozen"
+    freeze = Freeze(shown_account, name_for(shown_account.state))
     return {
         "account": shown_account,
-        "command": shell_command(f"bankctl account update --state {new_state}", shown_account.account),
-        "outcomes": OUTCOMES,
+        **await done_values(visit),
+        "action": freeze.name if await is_offered(visit, freeze) else "",
         "is_filtered": is_filtered,
         "activity": activity,
         "opening": None if is_filtered or activity.next else opening_of([shown_account]),
@@ -115,7 +115,7 @@ async def _balances_by_day(bank: BankClient, account: Account, days_back: range)
     The balance is 0 on the days before the account was opened.
     """
     today = notation.today()
-    opened = to_datetime(account.created_ns).date()
+    opened = notation.local(account.created_ns).date()
     points = []
     balance = 0
     # The loop goes back in time. Each call finds the newest row up to a day, and `same_since` becomes the day of that
@@ -123,7 +123,7 @@ async def _balances_by_day(bank: BankClient, account: Account, days_back: range)
     same_since = date.max
     for day in [today - timedelta(days=back) for back in days_back]:
         if opened <= day < same_since:
-            end = day + timedelta(days=1)
+            end = notation.start_of(day + timedelta(days=1))
             page = await bank.list_transfers(
                 account.account,
                 limit=1,
@@ -133,6 +133,6 @@ async def _balances_by_day(bank: BankClient, account: Account, days_back: range)
                 timeout_s=HISTORY_S,
             )
             balance = page.balance or 0
-            same_since = to_datetime(page.transfers[0].time_ns).date() if page.transfers else day
+            same_since = notation.local(page.transfers[0].time_ns).date() if page.transfers else day
         points.append((notation.day(day), balance if opened <= day else 0))
     return points[::-1]

@@ -12,10 +12,10 @@ from bankd.client import Payment, Transaction, Transfer
 from bankd.client.rules.lines import KINDS_BY_STATE, PaymentConditions
 from bankd.web.console.amounts import PUNCTUATION, Amount
 from bankd.web.console.days import check_order, read_day
+from bankd.web.console.notation import start_of
 from bankd.web.console.page import Visit
 
 WORDS_BYTES_MAX: Final = 256  # No memo is longer.
-OUTCOMES: Final = tuple(KINDS_BY_STATE)  # the payment states that the parameter `show` accepts
 
 
 def read_filter(visit: Visit) -> PaymentConditions:
@@ -29,8 +29,8 @@ def read_filter(visit: Visit) -> PaymentConditions:
     outcome = visit.text("show")
     typed_amount = visit.text("amount").strip()
     words = visit.text("words")
-    if outcome and outcome not in OUTCOMES:
-        raise ValueError(f"the outcome must be one of: {', '.join(OUTCOMES)}")
+    if outcome and outcome not in KINDS_BY_STATE:
+        raise ValueError(f"the outcome must be one of: {', '.join(KINDS_BY_STATE)}")
     whole_words = visit.text("whole")
     id_part = visit.text("id_part").strip()
     if max(len(text.encode()) for text in (words, whole_words, id_part)) > WORDS_BYTES_MAX:
@@ -45,8 +45,8 @@ def read_filter(visit: Visit) -> PaymentConditions:
 
     return PaymentConditions(
         prefix=visit.text("prefix"),
-        since=first,
-        until=None if last == date.max else last + timedelta(days=1),
+        since=None if first is None else start_of(first),
+        until=None if last == date.max else start_of(last + timedelta(days=1)),
         state=outcome,
         amount=amount.minor_units if amount else None,
         where=is_wanted if amount or whole_words or id_part else None,

@@ -9,11 +9,11 @@ from typing import Final
 
 from bankd.client import Account, PaymentState
 from bankd.web.console.books import totals
-from bankd.web.console.filters import OUTCOMES, read_filter, read_label
+from bankd.web.console.filters import read_filter, read_label
 from bankd.web.console.finding import find_accounts, find_holds, has_name
 from bankd.web.console.page import Values, Visit
 from bankd.web.console.payment_list import find_opening, find_payments
-from bankd.web.console.scopes import find_holds_in, find_scope, offered_currencies, read_prefixes
+from bankd.web.console.scopes import find_holds_in, find_scope, offered_currencies
 
 # The filter for each value of the query parameter `balance`.
 BY_BALANCE: Final[Mapping[str, Callable[[Account], bool]]] = {
@@ -64,16 +64,16 @@ async def payments(visit: Visit) -> Values:
     # With the opening balances, an otherwise unfiltered list of a prefix adds up to the balance of its accounts.
     has_only_prefix = [name for name, value in conditions.items() if value] == ["prefix"]
     opening = await find_opening(visit.bank, conditions["prefix"], found) if has_only_prefix else None
-    return {"found": found, "opening": opening, "outcomes": OUTCOMES}
+    return {"found": found, "opening": opening}
 
 
 async def holds(visit: Visit) -> Values:
     account, prefix, start = visit.text("account"), visit.text("prefix"), visit.text("page")
     if account and prefix:
         raise ValueError("fill in either the account or the customer, and not both")
-    readable = await read_prefixes(visit.bank)
+    readable = visit.readable
     if prefix or (readable and not account):  # A tenant may not list the holds of the whole bank.
         found = await find_holds_in(visit.bank, await find_scope(visit, prefix), readable, start)
     else:
         found = await find_holds(visit.bank, account or None, start=start)
-    return {"found": found, "readable": readable}
+    return {"found": found}

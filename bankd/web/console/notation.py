@@ -6,7 +6,8 @@ reserved or asked for.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
-from datetime import UTC, date, datetime, timedelta
+from contextvars import ContextVar
+from datetime import UTC, date, datetime, timedelta, tzinfo
 from functools import partial
 from typing import Any, Final, Protocol
 
@@ -17,6 +18,8 @@ from bankd.client.toolkit.causes import NOTHING_KNOWN, Background, Wording, used
 from bankd.types import NO_CEILING, NO_FLOOR, LegKind, Reason
 from bankd.values.times import to_datetime
 from bankd.values.velocity_limits import Limit, LimitUse
+
+ZONE: Final = ContextVar[tzinfo]("zone", default=UTC)  # of the reader; page.py sets it for each request
 
 _USUAL_DECIMALS_MAX: Final = 4  # No currency of ISO 4217 has more.
 _BOUNDS: Final = {
@@ -82,7 +85,20 @@ def day(when: date) -> str:
 
 
 def today() -> date:
-    return datetime.now(UTC).date()
+    return datetime.now(ZONE.get()).date()
+
+
+def zone_name() -> str:
+    return str(ZONE.get())
+
+
+def local(time_ns: int) -> datetime:
+    return to_datetime(time_ns).astimezone(ZONE.get())
+
+
+def start_of(when: date) -> datetime:
+    """Return the moment at which a day begins for the reader."""
+    return datetime(when.year, when.month, when.day, tzinfo=ZONE.get())
 
 
 def last_week() -> list[date]:
@@ -91,12 +107,12 @@ def last_week() -> list[date]:
 
 
 def moment(time_ns: int) -> str:
-    when = to_datetime(time_ns)
+    when = local(time_ns)
     return f"{day(when)}, {when:%H:%M:%S}"
 
 
-def moment_utc(time_ns: int) -> str:
-    return f"{moment(time_ns)} UTC"
+def moment_in_zone(time_ns: int) -> str:
+    return f"{moment(time_ns)} {local(time_ns):%Z}"
 
 
 def limit_text(holder: InCurrency, limit: Limit) -> str:
@@ -112,7 +128,7 @@ WORDING: Final = Wording(
     money=money,
     limit=lambda holder, limit: f"of {limit_text(holder, limit)}",
     use=lambda holder, use: f"of {limit_text(holder, use.limit)}",
-    time=moment_utc,
+    time=moment_in_zone,
 )
 
 
@@ -178,7 +194,11 @@ def settings_of(row: Transfer, holder: InCurrency) -> Iterator[str]:
         elif name == "velocity":
             yield from [f"limit {limit_text(holder, limit)}" for limit in value] or ["no limits"]
         elif name == "spend_until":
-            yield "credit never ends" if value is NEVER else f"credit ends on {day(value)}, {value:%H:%M:%S} UTC"
+            yield (
+                "credit never ends"
+                if value is NEVER
+                else f"credit ends on {moment_in_zone(int(value.timestamp()) * 10**9)}"
+            )
         elif name == "last_day":
             yield f"all days up to {day(value)}"
     if row.kind is LegKind.CURRENCY:

@@ -9,20 +9,26 @@ from typing import Final
 
 import anyio
 import attrs
+from starlette.datastructures import QueryParams
+from starlette.exceptions import HTTPException
 from starlette.requests import Request
-from starlette.responses import HTMLResponse, Response
+from starlette.responses import HTMLResponse, RedirectResponse, Response
 from starlette.types import Receive, Scope, Send
 
 from bankd.books import Chart
 from bankd.client import Account, BankClient
+from bankd.client.toolkit.reads import NodeReads
 from bankd.client.toolkit.tokens import Token
-from bankd.errors import BankError, Code
-from bankd.types import Currency
-from bankd.web.clients import client_for
+from bankd.errors import BankError, Code, Refusal
+from bankd.types import AtLeast, Currency, LogIndex
+from bankd.web.clients import Lent, client_for
+from bankd.web.console.notation import ZONE
 from bankd.web.console.rendering import render
-from bankd.web.console.session import sign_in_form
+from bankd.web.console.session import OTHER_ORIGIN, is_own_origin, sign_in_form
+from bankd.web.console.zones import zone_of
 from bankd.web.places import while_connected
-from bankd.web.problems import status_of
+from bankd.web.problems import RETRYABLE_STATUSES, problem, status_of
+from bankd.web.roles import PERSON_KEY, own_path
 
 # A slower page sends its top first, with a note that it is working. Its status is then 200.
 WORKING_AFTER_S: Final = 0.7
@@ -44,9 +50,11 @@ class Visit:
     """The context of one page request. Its methods read query parameters, and raise ValueError for invalid ones."""
 
     bank: BankClient
-    query: Mapping[str, str]
+    may_write: bool  # If so, the node still decides about each write.
+    query: QueryParams
     currencies: tuple[Currency, ...]  # the default one first
     chart: Chart | None  # the chart of accounts, if the server has one
+    readable: tuple[str, ...] = ()  # the prefixes of the accounts that a tenant may read; () for all accounts
     account: Account | None = None  # only for a page with `is_of_account`
 
     def text(self, name: str) -> str:
@@ -69,7 +77,8 @@ class Visit:
 class Page:
     """One page of the console, as an ASGI application.
 
-    `read` fetches the values for `template`. Without a template, `read` returns a file to download.
+    `read` fetches the values for `template`. Without a template, `read` returns a file to download. The page of an
+    action also has `write`, which answers a POST.
     """
 
     title: str
@@ -77,12 +86,19 @@ class Page:
     template: str = ""
     menu: str = ""  # the entry of the menu that it belongs to, if that is not its title
     is_of_account: bool = False  # The id in its address names an account, which is read first.
+    form: str = ""  # the macro in forms.html that stays on the page after an error
+    write: Callable[[Visit], Awaitable[Values | Response]] | None = None
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         request = Request(scope)
+        with ZONE.set(zone_of(request)):
+            await self._serve(request, receive, send)
+
+    async def _serve(self, request: Request, receive: Receive, send: Send) -> None:
+        scope = request.scope
         has_sent_top = False
         token = request.app.state.sessions.token_of(request)
-        top = render("top.html", request, title=self.title, menu=self.menu or self.title, is_signed_in=bool(token))
+        top = _top(request, self.title, self.menu or self.title, token)
 
         async def send_working_notice() -> None:
             nonlocal has_sent_top
@@ -94,11 +110,11 @@ class Page:
                 await send({"type": "http.response.body", "body": note.encode(), "more_body": True})
 
         async with while_connected(receive), anyio.create_task_group() as tasks:
-            if self.template:
+            if self.template and self.write is None:  # An action may answer with a redirect.
                 tasks.start_soon(send_working_notice)
             answer = await self._answer(request, token)
             tasks.cancel_scope.cancel()
-        if isinstance(answer, Response):  # a download
+        if isinstance(answer, Response):  # a download or a redirect
             await answer(scope, receive, send)
             return
         status, html = answer
@@ -110,32 +126,83 @@ class Page:
             await HTMLResponse(top + html, status)(scope, receive, send)
 
     async def _answer(self, request: Request, token: Token) -> tuple[int, str] | Response:
-        """Return a download, or else the HTTP status and the HTML that follows top.html."""
+        """Return a download or a redirect, or else the HTTP status and the HTML that follows top.html."""
+        write = self.write if request.method == "POST" else None
+        if write is not None and not is_own_origin(request):
+            return self._failure(request, 403, OTHER_ORIGIN)
         try:
-            async with client_for(request, token) as bank:
-                visit = await self._begin_visit(bank, request)
-                values = await self.read(visit)
+            async with client_for(request, token, writes=write is not None) as lent:
+                visit = await self._begin_visit(lent, request)
+                values = await (write or self.read)(visit)
         except BankError as error:
             if error.code is Code.UNAUTHENTICATED:
                 return 401, render("sign_in_late.html", request, then="", message="")
-            return _failure(request, status_of(error), str(error))
+            # Even if this request has sent nothing, an earlier one for the same form may have.
+            if write is not None and (status_of(error) in RETRYABLE_STATUSES or status_of(error) == 500):
+                return status_of(error), render("unknown.html", request, message=str(error))
+            return self._failure(request, status_of(error), str(error))
         except NotFound as error:
-            return _failure(request, 404, str(error))
+            return self._failure(request, 404, str(error))
         except ValueError as error:
-            return _failure(request, 422, str(error))
+            return self._failure(request, 422, str(error))
         if isinstance(values, Response):
             return values
-        return 200, render(self.template, request, title=self.title, currencies=visit.currencies, **values)
+        shared = {"title": self.title, "currencies": visit.currencies, "readable": visit.readable}
+        return 200 if write is None else 409, render(self.template, request, **shared, **values)
 
-    async def _begin_visit(self, bank: BankClient, request: Request) -> Visit:
+    async def _begin_visit(self, lent: Lent, request: Request) -> Visit:
         """Make the first reads. They have the usual time limit, so no page waits HISTORY_S for a bank that is down."""
-        visit = Visit(bank, request.query_params, currencies=(), chart=request.app.state.chart)
+        bank = lent.bank
+        visit = Visit(bank, lent.may_write, request.query_params, currencies=(), chart=request.app.state.chart)
         account = await bank.get_account(visit.id()) if self.is_of_account else None
         currencies = await bank.list_currencies(at_least=account.index if account else None)
-        return attrs.evolve(visit, currencies=currencies, account=account)
+        readable = await NodeReads(bank, AtLeast(LogIndex(1)), lambda: None).read_prefixes()  # Any node knows them.
+        return attrs.evolve(visit, currencies=currencies, readable=readable, account=account)
+
+    def _failure(self, request: Request, status: int, message: str) -> tuple[int, str]:
+        return status, _failure(request, status, message, self.title, self.form)
 
 
-def _failure(request: Request, status: int, message: str) -> tuple[int, str]:
+def _top(request: Request, title: str, menu: str, token: Token) -> str:
+    person = request.scope.get(PERSON_KEY)
+    return render("top.html", request, title=title, menu=menu, is_signed_in=bool(token), person=person)
+
+
+def _failure(request: Request, status: int, message: str, title: str, form: str) -> str:
     """Render an error. A status outside _HEADINGS may be transient (`may_pass`), so its page offers "Try again"."""
     heading = _HEADINGS.get(status, "The bank cannot answer now")
-    return status, render("failure.html", request, heading=heading, message=message, may_pass=status not in _HEADINGS)
+    values = {"heading": heading, "message": message, "may_pass": status not in _HEADINGS}
+    return render("failure.html", request, title=title, form=form, **values)
+
+
+def refuse(request: Request, error: BankError) -> Response:
+    """Answer a request that the host application has not admitted."""
+    if not _is_from_browser(request):
+        return problem(error)
+    return _to_top_level(request) or HTMLResponse(render("refusal.html", request, message=str(error)), status_of(error))
+
+
+async def no_page(request: Request, error: Exception) -> Response:
+    """Answer a request for which there is no route."""
+    assert isinstance(error, HTTPException)
+    if not _is_from_browser(request):
+        message = "this address has no such route (the routes of the API begin with /v1)"
+        response = problem(BankError(Refusal(Code.NOT_FOUND, "ROUTE_NOT_FOUND", message)), error.status_code)
+        response.headers.update(error.headers or {})
+        return response
+    if own_path(request.scope) in ("/sign-in", "/sign-out"):  # The overview shows the form if that is needed.
+        return RedirectResponse("./", 303)
+    with ZONE.set(zone_of(request)):
+        top = _top(request, "Not found", "", request.app.state.sessions.token_of(request))
+    page = top + _failure(request, 404, "the console has no such page", "Not found", form="")
+    return _to_top_level(request) or HTMLResponse(page, error.status_code)
+
+
+def _is_from_browser(request: Request) -> bool:
+    return "text/html" in request.headers.get("accept", "") and not own_path(request.scope).startswith("/v1")
+
+
+def _to_top_level(request: Request) -> Response | None:
+    """Redirect an address such as /accounts/ann, below which the relative links of a page would not work."""
+    depth = own_path(request.scope).count("/") - 1
+    return RedirectResponse(f"{'../' * depth}not-found", 303) if depth > 0 else None

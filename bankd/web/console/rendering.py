@@ -10,6 +10,7 @@ from jinja2 import Environment, PackageLoader, StrictUndefined
 from starlette.requests import Request
 
 from bankd import __version__
+from bankd.client.rules.lines import KINDS_BY_STATE
 from bankd.client.rules.rows import transaction_id
 from bankd.types import NO_CEILING, NO_FLOOR, OPENING_ACCOUNT
 from bankd.web.console import notation, payment
@@ -22,16 +23,25 @@ def link(path: str, /, **query: object) -> str:
 
 
 def render(template: str, request: Request, /, **values: object) -> str:
+    query = request.query_params
+    parameters = {name: query.getlist(name) for name in query if query[name]}
+
     def here(**changes: object) -> str:
         """Return the URL of the current page, with these query parameters changed."""
-        return link(page_name(request), **{**request.query_params, **changes})
+        return link(page_name(request), **{**parameters, **changes})
 
     def as_file(**changes: object) -> str:
         """Return the URL of the current page's CSV download."""
-        return link(f"{page_name(request)}.csv", **{**request.query_params, **changes, "page": None})
+        return link(f"{page_name(request)}.csv", **{**parameters, **changes, "page": None})
 
     has_chart = request.app.state.chart is not None
-    shared = {"query": request.query_params, "here": here, "as_file": as_file, "has_chart": has_chart}
+    shared = {
+        "query": query,
+        "page": page_name(request).removesuffix(".csv"),
+        "here": here,
+        "as_file": as_file,
+        "has_chart": has_chart,
+    }
     return _TEMPLATES.get_template(template).render(shared | values)
 
 
@@ -53,6 +63,7 @@ _TEMPLATES.globals.update(
     show=payment,
     transaction_id=transaction_id,
     version=__version__,
+    OUTCOMES=tuple(KINDS_BY_STATE),
     NO_CEILING=NO_CEILING,
     NO_FLOOR=NO_FLOOR,
     OPENING_ACCOUNT=OPENING_ACCOUNT,

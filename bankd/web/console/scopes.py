@@ -10,9 +10,8 @@ from contextlib import suppress
 import attrs
 
 from bankd.client import Account, BankClient, Hold
-from bankd.client.toolkit.reads import NodeReads
 from bankd.errors import InvalidArgument
-from bankd.types import LINEARIZABLE, Currency
+from bankd.types import Currency
 from bankd.web.console import finding
 from bankd.web.console.finding import ROWS, Found, fill, find_holds
 from bankd.web.console.page import HISTORY_S, Visit
@@ -47,14 +46,9 @@ async def find_scope(visit: Visit, text: str) -> Scope:
     return Scope(text)
 
 
-async def read_prefixes(bank: BankClient) -> tuple[str, ...]:
-    """Return the prefixes of the accounts that a tenant may read, or () for a caller that may read all accounts."""
-    return await NodeReads(bank, LINEARIZABLE, lambda: None).read_prefixes()
-
-
 async def offered_currencies(visit: Visit) -> Sequence[Currency]:
     """Return the currencies for a form. All tenants share the bank's list, so a tenant gets those of its accounts."""
-    if len(visit.currencies) == 1 or not await read_prefixes(visit.bank):
+    if len(visit.currencies) == 1 or not visit.readable:
         return visit.currencies
     return [total.currency for total in (await visit.bank.sum_balances(timeout_s=HISTORY_S)).sums]
 
@@ -62,7 +56,7 @@ async def offered_currencies(visit: Visit) -> Sequence[Currency]:
 async def find_holds_in(
     bank: BankClient, scope: Scope, readable: tuple[str, ...], start: str
 ) -> Found[tuple[Hold, str]]:
-    """Find the open holds from or to the accounts of a scope, by account. `readable` is from `read_prefixes`.
+    """Find the open holds from or to the accounts of a scope, by account. `readable` is that of the `Visit`.
 
     A node lists the holds of one account at a time. So a cursor has the last account that is done, and perhaps the
     account that is begun with its last hold. Tabs separate them, because no id contains one.

@@ -15,6 +15,7 @@ from itertools import product
 from typing import Final
 
 import attrs
+from starlette.datastructures import QueryParams
 
 from bankd.base.text.currency_signs import is_known_sign, split_signs
 from bankd.client import Account, Payment, PaymentState
@@ -387,7 +388,7 @@ class _Results:
         if day is not None:
             description = f"{description} on {day:%A}, {notation.day(day)}"
             query = {**query, "from": str(day), "to": str(day)}
-        wanted = read_filter(attrs.evolve(self.visit, query=query))
+        wanted = read_filter(attrs.evolve(self.visit, query=QueryParams(query)))
         found = await find_payments(
             self.visit.bank, wanted, account=query.get("id"), limit=PREVIEW_ROWS, time_share=time_share
         )

@@ -12,7 +12,6 @@ from bankd.client.toolkit.answers import late_openings_warning
 from bankd.web.console.days import Days, as_of_text
 from bankd.web.console.downloads import LINES_MAX, csv_file, text_cell
 from bankd.web.console.page import Values, Visit
-from bankd.web.console.scopes import read_prefixes
 from bankd.web.places import STATEMENTS
 
 LINES: Final = 100  # on one page
@@ -27,7 +26,6 @@ async def statement(visit: Visit) -> Values:
         "days": days,
         "moment": await as_of_text(visit, None if days.by == "time" else days.at_index),
         "statement": report,
-        "readable": await read_prefixes(visit.bank),
         "warnings": [late_openings_warning(report.late_openings)],
         "paid": -sum(line.amount for line in report.lines if line.amount < 0),
         "received": sum(line.amount for line in report.lines if line.amount > 0),

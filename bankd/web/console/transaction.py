@@ -1,8 +1,6 @@
 """The console's page of a transaction: its legs, its follow-ups, and why it was refused.
 
 A *follow-up* is a later transaction that refunds this one, or that captures, extends or releases one of its holds.
-
-The console is read-only, so the page shows the `bankctl` commands for a refund or a release.
 """
 
 from collections.abc import Iterable, Sequence
@@ -12,18 +10,18 @@ from typing import Final
 import anyio
 import attrs
 
-from bankd.base.text.shell import shell_command, shell_word
-from bankd.client import Account, BankClient, Hold, Payment, PaymentState, Transaction, Transfer
+from bankd.client import Account, BankClient, Hold, Payment, PaymentState, Transfer
 from bankd.client.rules.lines import PaymentConditions, captures_of, charges_of
 from bankd.client.rules.party import WHOLE_BANK
-from bankd.client.rules.refunds.arguments import Refund
-from bankd.client.rules.refunds.rule import select
-from bankd.client.rules.rows import has_all_legs
-from bankd.client.rules.totals import add_up, has_moved, is_charge
+from bankd.client.rules.rows import transaction_id
+from bankd.client.rules.totals import add_up, has_moved, is_refundable
 from bankd.client.toolkit.causes import NOTHING_KNOWN
 from bankd.client.toolkit.past import read_background, read_balance_after
-from bankd.errors import AccountNotFound, BankError, InvalidArgument, InvalidReversal, NotAllowed
-from bankd.types import NO_FLOOR, HoldState, LegKind
+from bankd.errors import AccountNotFound, BankError, NotAllowed
+from bankd.types import NO_FLOOR, LegKind
+from bankd.web.console.actions.flow import done_values, is_offered
+from bankd.web.console.actions.refund import Refund
+from bankd.web.console.actions.release import Release
 from bankd.web.console.finding import Found
 from bankd.web.console.page import NotFound, Values, Visit
 from bankd.web.console.payment import chains_of, notes, stopped_leg, sums, total_text
@@ -51,7 +49,6 @@ async def transaction(visit: Visit) -> Values:
     # A leg that places a hold has the hold's id. A leg that acts on a hold names it in `hold`.
     hold_ids = dict.fromkeys(leg.tx_id if leg.tx_id in payment.holds else leg.hold for leg in legs)
     holds = [payment.holds.get(hold_id) or await bank.get_hold(hold_id) for hold_id in hold_ids if hold_id]
-    open_holds = [hold for hold in payment.holds.values() if hold.state is HoldState.OPEN]
     follow_ups, has_more = await _follow_ups(bank, payment)
     refusals_page = await _refused_follow_ups(bank, payment, start=visit.text("refusals"))
     refused_follow_ups = [*map(_with_all_legs, refusals_page.rows)]
@@ -80,10 +77,9 @@ async def transaction(visit: Visit) -> Values:
         "follow_ups": sorted([*follow_ups, *refused_follow_ups], key=lambda one: one.index),
         "has_more_follow_ups": has_more,
         "refusals": refusals_page,
-        "previews": [shell_command("bankctl reverse --dry-run", tx_id) for tx_id in _ids_to_refund(payment)],
-        "commands": [shell_command("bankctl reverse", tx_id) for tx_id in _ids_to_refund(payment)],
-        "release_commands": [shell_command("bankctl hold release", hold.id) for hold in open_holds],
-        "part_commands": _part_commands(recorded, legs),
+        **await done_values(visit),
+        "refundable": await _refundable_ids(visit, payment, [*filter(None, holds)]),
+        "releasable": [hold.id for hold in holds if hold and await is_offered(visit, Release(hold))],
         "accounts": await _readable_accounts(bank, [leg.source for leg in legs if leg.source and not leg.target]),
     }
 
@@ -207,34 +203,14 @@ async def _refused_follow_ups(bank: BankClient, payment: Payment, start: str) ->
     return await find_payments(bank, wanted, start, account=account)
 
 
-def _ids_to_refund(payment: Payment) -> list[str]:
-    """Return the ids to pass to `bankctl reverse` to refund all that is left of the payment.
-
-    That is the transaction's id if possible, and otherwise the ids of its charges, last first. The command refuses a
-    whole transaction that includes a refund, or of which the caller may see only some legs.
-    """
-    legs = payment.transaction.legs
-    left = [leg.tx_id for leg in reversed(legs) if is_charge(leg) and leg.reversed < leg.amount]
-    return [payment.transaction.tx_id] if left and _is_reversible(payment.transaction) else left
-
-
-def _is_reversible(recorded: Transaction) -> bool:
-    return has_all_legs(recorded) and not any(leg.reverses for leg in recorded.legs)
-
-
-def _part_commands(recorded: Transaction, shown: Sequence[Transfer]) -> dict[str, str]:
-    """Return a refund preview command for each payee whose part can be refunded alone, such as one seller's."""
-    if not _is_reversible(recorded):
-        return {}
-    commands = {}
-    for payee in dict.fromkeys(leg.target for leg in shown if is_charge(leg) and leg.reversed < leg.amount):
-        with suppress(InvalidArgument, InvalidReversal):  # The part cannot be refunded alone.
-            if select(recorded, Refund(account=payee)).prices:  # Otherwise the part is the whole payment.
-                separator = "=" if payee.startswith("-") else " "  # Otherwise the id would be taken for a flag.
-                commands[payee] = shell_command(
-                    f"bankctl reverse --dry-run --account{separator}{shell_word(payee)}", recorded.tx_id
-                )
-    return commands
+async def _refundable_ids(visit: Visit, payment: Payment, holds: Sequence[Hold]) -> list[str]:
+    """Return the ids of the transactions that get a button for a refund: this one, and the captures of its holds."""
+    if not visit.may_write:
+        return []
+    captures = filter(is_refundable, captures_of({hold.id: hold for hold in holds if hold.id in payment.holds}))
+    later_ids = [*dict.fromkeys(map(transaction_id, captures)).keys() - {payment.transaction.tx_id}]
+    later = [await visit.bank.get_transaction(tx_id) for tx_id in sorted(later_ids)[:LEGS_PER_PAGE]]
+    return [one.tx_id for one in (payment.transaction, *later) if one and await is_offered(visit, Refund(one))]
 
 
 async def _readable_accounts(bank: BankClient, names: Iterable[str]) -> dict[str, Account]:

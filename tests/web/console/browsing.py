@@ -17,10 +17,10 @@ def sign_in(web, token, origin=HOME, path="/sign-in", **form):
 
 
 @contextmanager
-def console(url, caller=None, home=HOME, **options):
+def console(url, signed_in_as=None, home=HOME, **options):
     with TestClient(create_app(url, **options), home) as web:
-        if caller:
-            assert sign_in(web, TOKENS[caller]).status_code == 303
+        if signed_in_as:
+            assert sign_in(web, TOKENS[signed_in_as]).status_code == 303
         yield web
 
 

@@ -9,6 +9,7 @@ import pytest
 from bankd import NO_FLOOR, books, legs, open_bank
 from tests.bankctl.harness import bankctl
 from tests.web.console.browsing import console, follow, links, read, text_of
+from tests.web.everyone import READERS
 
 pytestmark = pytest.mark.slow
 
@@ -37,7 +38,7 @@ def bank(folder):
 
 @pytest.fixture(scope="module")
 def web(bank, folder):
-    with console(folder, anonymous="read", chart=CHART) as web:
+    with console(folder, **READERS, chart=CHART) as web:
         yield web
 
 

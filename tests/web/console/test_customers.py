@@ -16,6 +16,7 @@ from bankd.errors import TransferRefused
 from bankd.web.console import finding, notation, payment_list, prefix
 from tests.ages import aged
 from tests.web.console.browsing import console, follow, lines, links, read, text_of
+from tests.web.everyone import READERS
 
 pytestmark = pytest.mark.slow
 
@@ -110,7 +111,7 @@ def check_page(web, bank, path, name):
 def test_the_lines_of_an_account_or_a_prefix_add_up_to_its_balance(tmp_path, seed, age, steps):
     with aged(age, file_rows=16), open_bank(tmp_path, shared=True) as bank:
         write_history(bank, Random(seed), steps)
-        with console(tmp_path, anonymous="read") as web:
+        with console(tmp_path, **READERS) as web:
             for start in ("seller:4:", "seller:", "fees"):
                 check_page(web, bank, "/prefix", start)
             for code in EXPONENTS:
@@ -147,7 +148,7 @@ def bank(folder):
 
 @pytest.fixture(scope="module")
 def web(bank, folder):
-    with console(folder, anonymous="read") as web:
+    with console(folder, **READERS) as web:
         yield web
 
 
@@ -236,7 +237,7 @@ def landlord(tmp_path_factory):
         bank.transfer("owner:kim", "shop", 7_50, memo="Ann has the ladder today")
         bank.hold("tenant:ann", "owner:kim", 60_00, reference="garage rent", tx_id="garage")
         bank.capture("garage", 55_00, tx_id="captured")
-        with console(folder, anonymous="read") as web:
+        with console(folder, **READERS) as web:
             yield web
 
 
@@ -268,7 +269,7 @@ def test_a_name_may_come_last_or_look_like_a_day(tmp_path, text):
         bank.transfer("tenant:ann", "owner:kim", 19_00, memo="Cleaning", tx_id="cleaning")
         bank.transfer("tenant:ann", "owner:monday", 3_00, tx_id="licence")
         later = notation.today() + timedelta(days=30)  # The payment must not be of last Monday.
-        with console(tmp_path, anonymous="read") as web, patch.object(notation, "today", return_value=later):
+        with console(tmp_path, **READERS) as web, patch.object(notation, "today", return_value=later):
             found = [tx_id for tx_id, _ in lines(web.get("/search", params={"q": text}))]
     assert found == ["licence" if "monday" in text else "cleaning"]
 

@@ -7,6 +7,7 @@ import pytest
 from bankd import NO_FLOOR, books, legs, open_bank
 from bankd.web.console import finding, notation
 from tests.web.console.browsing import console, follow, lines, read, text_of
+from tests.web.everyone import READERS
 
 pytestmark = pytest.mark.slow
 
@@ -32,7 +33,7 @@ def web(tmp_path_factory):
     folder = tmp_path_factory.mktemp("named")
     with open_bank(folder) as bank:
         fill(bank)
-    with console(folder, anonymous="read", chart=CHART) as web:
+    with console(folder, **READERS, chart=CHART) as web:
         yield web
 
 
@@ -57,7 +58,7 @@ def test_reports_ask_if_several_named_currencies_are_in_use(tmp_path):
         bank.create_account("wallet:yen", currency="JPY")
         with pytest.raises(ValueError, match="several currencies"):
             books.balance_sheet(bank, CHART, until="2200-01-01")
-    with console(tmp_path, anonymous="read", chart=CHART) as web:
+    with console(tmp_path, **READERS, chart=CHART) as web:
         assert "129.125" in text_of(follow(web, web.get("/balance-sheet"), "USD"))
         assert "several currencies" in read(web, "/balance-sheet.csv", 422)
         assert web.get("/v1/balance-sheet?until=2200-01-01").status_code == 422
@@ -120,5 +121,5 @@ def test_one_currency_adds_no_zeros_to_another(tmp_path):
         bank.add_currency("ETH", exponent=9)
         bank.submit([legs.open(name, currency="ETH", floor=NO_FLOOR) for name in ("wallet:joanna:eth", "mint")])
         bank.transfer("mint", "wallet:joanna:eth", 1, currency="ETH")
-    with console(tmp_path, anonymous="read") as web:
+    with console(tmp_path, **READERS) as web:
         assert set(re.findall(r"7\.0+ USD", read(web, "/prefix", id="wallet:joanna"))) == {"7.00 USD"}

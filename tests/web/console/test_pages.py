@@ -22,11 +22,12 @@ from bankd.local import free_ports
 from bankd.types import TransferStatus
 from bankd.web import create_app, places
 from bankd.web.console import books, finding, notation, page, session, statement
-from bankd.web.console.notation import moment_utc
+from bankd.web.console.notation import moment_in_zone
 from bankd.web.console.pictures import balance_chart
 from tests.web.conftest import TOKENS
 from tests.web.console.browsing import HOME, console, follow, lines, links, read, sign_in, text_of
 from tests.web.console.conftest import CHART, EVIL, HTML
+from tests.web.everyone import READERS
 
 pytestmark = [pytest.mark.slow, pytest.mark.processes]
 
@@ -371,7 +372,7 @@ def test_slow_page_says_that_it_is_working_before_it_has_read_anything(web, monk
 
 
 def test_bank_without_tokens_needs_no_signing_in_and_reports_need_a_chart():
-    with console(":memory:", anonymous="read") as web:
+    with console(":memory:", **READERS) as web:
         assert "No payments yet" in read(web, "/")
         assert "Balance sheet" not in web.get("/").text
         assert "--chart" in read(web, "/balance-sheet", 404)
@@ -401,7 +402,7 @@ def test_chart_of_a_month_has_the_balance_of_each_day(web, monkeypatch):
 
 
 def test_bank_that_is_down_gets_a_page_to_try_again():
-    with console(f"bank://127.0.0.1:{free_ports(1)[0]}?timeout=200ms", anonymous="read") as web:
+    with console(f"bank://127.0.0.1:{free_ports(1)[0]}?timeout=200ms", **READERS) as web:
         answer = web.get("/turnover")
     assert answer.status_code in (503, 504)
     assert re.search("The bank cannot answer now .* Try again", text_of(answer))
@@ -463,7 +464,7 @@ def test_mounted_console_keeps_its_cookie_below_its_path_and_under_tls(bank_url)
 def test_a_report_names_its_moment_by_the_time_and_a_refund_its_largest_payer(bank_url):
     with SyncBankClient.from_url(bank_url, token=TOKENS["admin"]) as bank, console(bank_url, "admin") as web:
         paid = bank.get_transaction("yen")
-        assert f"as of {moment_utc(paid.time_ns)}" in read(web, "/turnover", at_index=paid.index)
+        assert f"as of {moment_in_zone(paid.time_ns)}" in read(web, "/turnover", at_index=paid.index)
         assert re.search(r"as of [^:]+:\d\d:\d\d UTC", read(web, "/statement", id="fees"))
         assert re.search(r"shop:\w+ and 2 more →", read(web, "/search", q="Refund"))
 

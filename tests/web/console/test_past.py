@@ -9,6 +9,7 @@ from bankd.embedded import open_bank
 from tests.ages import AGES, aged
 from tests.web.conftest import TOKENS
 from tests.web.console.browsing import console, lines, read
+from tests.web.everyone import READERS
 
 pytestmark = [pytest.mark.slow, pytest.mark.processes]
 
@@ -28,7 +29,7 @@ def bank(folder):
 
 @pytest.fixture(scope="module")
 def page(bank, folder):
-    with console(folder, anonymous="read") as web:
+    with console(folder, **READERS) as web:
         yield lambda tx_id: read(web, "/transaction", id=tx_id)
 
 
@@ -176,7 +177,7 @@ def test_refund_shows_the_state_of_its_original_once(bank, folder):
     mia, shop = accounts(bank, "mia", 10_00)
     bank.submit([legs.transfer(mia, shop, amount) for amount in (1_00, 2_00, 3_00)], tx_id="cart")
     bank.reverse("cart#1", tx_id="first")
-    with console(folder, anonymous="read") as web:
+    with console(folder, **READERS) as web:
         assert lines(web.get("/transaction?id=first")) == [("cart", "Partly refunded 1.00 EUR refunded 6.00 EUR")]
         bank.reverse_transaction("cart", tx_id="rest")
         assert lines(web.get("/transaction?id=rest")) == [("cart", "Refunded 6.00 EUR")]

@@ -11,6 +11,7 @@ from bankd.server.auth.callers import TOKEN_BYTES, hash_token, make_token
 from bankd.web.console import finding, prefix
 from tests.web.conftest import TOKENS, secured_node
 from tests.web.console.browsing import console, follow, lines, links, read, sign_in, text_of
+from tests.web.everyone import READERS
 
 pytestmark = pytest.mark.slow
 
@@ -37,7 +38,7 @@ def web(tmp_path_factory):
         for source, target in routes:
             for number in range(15):
                 bank.hold(source, target, 1, tx_id=f"{source}-{target}-{number}")
-    with console(folder, anonymous="read") as web:
+    with console(folder, **READERS) as web:
         yield web
 
 

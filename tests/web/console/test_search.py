@@ -14,6 +14,7 @@ from bankd.storage.replica import history_search
 from bankd.web.console import notation
 from tests.ages import AGES, aged
 from tests.web.console.browsing import console, follow, lines, read
+from tests.web.everyone import READERS
 
 pytestmark = pytest.mark.slow
 
@@ -31,7 +32,7 @@ def web(request, tmp_path_factory):
             clock.move_to(FRIDAY)
             write_friday(bank)
         stack.enter_context(patch.object(notation, "today", return_value=FRIDAY))
-        yield stack.enter_context(console(folder, anonymous="read"))
+        yield stack.enter_context(console(folder, **READERS))
 
 
 def write_thursday(bank):

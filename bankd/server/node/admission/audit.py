@@ -60,6 +60,8 @@ class AuditTrail:
 
     def note_refusal(self, method: int, refusal: Refusal) -> None:
         """Log a call that failed authentication or authorization, unless `_log_admin_call` logs it anyway."""
+        if method == Method.DRY_RUN and refusal.code is Code.PERMISSION_DENIED:
+            return  # This is how a tenant asks what it may do. Other callers get `denied`, which is not logged either.
         if refusal.code in (Code.UNAUTHENTICATED, Code.PERMISSION_DENIED) and method not in _ACTIONS:
             method_name = Method(method).name.lower() if method in METHODS else "unknown"
             self._audit.denial(self._who, self._host, method_name, refusal.message, refusal.reason)

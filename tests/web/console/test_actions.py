@@ -1,0 +1,340 @@
+"""Refund, release and freeze in the console, without a browser."""
+
+import html
+import random
+import re
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from urllib.parse import parse_qs, urlsplit
+
+import pytest
+
+from bankd import SyncBankClient, open_bank
+from bankd.client import NO_FLOOR, BankClient, legs
+from bankd.errors import Code, OutcomeUnknown, Refusal, Unavailable
+from tests.web.conftest import TOKENS, secured_node
+from tests.web.console.browsing import HOME, console, follow, links, sign_in, text_of
+
+ACCOUNTS = ("ann", "bob", "shop", "cafe", "fees")
+STAFF = {
+    "roles": {
+        role: lambda request, role=role: request.headers.get("x-role", "teller") == role
+        for role in ("reader", "teller", "manager")
+    },
+    "caller": lambda request: request.headers.get("x-name", "maria@shop.example"),
+}
+
+
+@pytest.fixture
+def bank(tmp_path):
+    with open_bank(tmp_path, shared=True, timeout_s=60) as bank:
+        bank.submit([legs.open("cards", floor=NO_FLOOR), *map(legs.open, ACCOUNTS)])
+        bank.submit([legs.transfer("cards", name, 100_00) for name in ("ann", "bob")])
+        bank.submit([legs.transfer("ann", "shop", 40_00), legs.transfer("shop", "fees", 4_00)], tx_id="order")
+        yield bank
+
+
+@pytest.fixture
+def web(bank, tmp_path):
+    with console(tmp_path, timeout_s=60, **STAFF) as web:
+        yield web
+
+
+def balances(bank):
+    return {name: balance for name in ACCOUNTS if (balance := bank.get_account(name).balance)}
+
+
+PAID = {"ann": 60_00, "bob": 100_00, "shop": 36_00, "fees": 4_00}
+
+
+def form_of(web, action, subject):
+    """Open a form, and return its address."""
+    return str(web.get(f"/{action}", params={"id": subject}).url)
+
+
+def preview(web, form, reason="broken mug", **fields):
+    query = parse_qs(urlsplit(form).query) | fields | {"reason": reason, "preview": "1"}
+    return web.get(urlsplit(form).path, params=query)
+
+
+def target_of(answer):
+    found = re.findall(r'<form [^>]*method="post" action="\.(/[^"]*)"', answer.text.partition("<main")[2])
+    assert found, text_of(answer)
+    return html.unescape(found[0])
+
+
+def confirm(web, answer, origin=HOME, **headers):
+    return web.post(target_of(answer), headers={"origin": origin, **headers} if origin else headers)
+
+
+def buttons(web, page, subject, **headers):
+    answer = web.get(f"/{page}", params={"id": subject}, headers=headers)
+    assert answer.status_code == 200, text_of(answer)
+    return [text for address, text in links(answer) if re.match("/(refund|release|freeze|unfreeze)", address)]
+
+
+def test_whole_refund_is_previewed_then_sent_and_the_payment_shows_who_when_and_why(bank, web):
+    form = str(follow(web, web.get("/transaction?id=order"), "Refund").url)
+    shown = preview(web, form, extent="whole")
+    assert "ann gets 40.00 fees pays 4.00 shop pays 36.00 Reason: broken mug" in text_of(shown)
+    assert balances(bank) == PAID
+    done = text_of(confirm(web, shown))
+    assert re.search(r"Recorded as order:refund-\w+ by maria@shop.example on .* UTC: broken mug ann gets 40.00", done)
+    assert balances(bank) == {"ann": 100_00, "bob": 100_00}
+    later = text_of(web.get("/transaction?id=order", headers={"x-role": "reader"})).partition("What followed")[2]
+    assert re.search(r"broken mug order:refund-\w+ \d+ \w+ \d{4}, [\d:]+ .* by maria@shop.example", later)
+    assert buttons(web, "transaction", "order") == []
+
+
+def test_amount_asks_who_gets_it_and_who_bears_it(bank, web):
+    order = [legs.transfer(payer, seller, 10_00) for payer in ("ann", "bob") for seller in ("shop", "cafe")]
+    bank.submit(order, tx_id="dinner")
+    form = form_of(web, "refund", "dinner")
+    assert " checked" not in web.get(form).text
+    amount = {"extent": "amount", "amount": "5"}
+    assert "Choose who gets the amount" in text_of(preview(web, form, **amount))
+    assert "Choose who bears it" in text_of(preview(web, form, **amount, payer="bob"))
+    assert "Choose one account that bears it" in text_of(preview(web, form, **amount, payer="bob", bearer="@shared"))
+    assert "bob gets 5.00 cafe pays 5.00" in text_of(preview(web, form, **amount, payer="bob", bearer="cafe"))
+    shared = preview(web, form, extent="amount", amount="8", payer=["ann", "bob"], bearer="@shared")
+    assert "ann gets 4.00 bob gets 4.00 cafe pays 4.00 shop pays 4.00" in text_of(confirm(web, shared))
+
+
+@pytest.mark.parametrize(
+    ("fields", "words"),
+    [
+        ({"extent": "amount", "amount": "10,00", "payer": "ann"}, "ann gets 10.00 fees pays 1.00 shop pays 9.00"),
+        ({"extent": "legs", "leg1": "5.00", "leg2": ""}, "ann gets 5.00 shop pays 5.00"),
+        ({"extent": "legs", "leg1": "5", "leg2": "2"}, "ann gets 5.00 fees pays 2.00 shop pays 3.00"),
+        ({}, "Choose how much"),
+        ({"extent": "whole", "amount": "5"}, "under a choice that is not selected"),
+        ({"extent": "amount", "amount": "5", "payer": "ann", "leg1": "1"}, "under a choice that is not selected"),
+        ({"extent": "amount", "amount": "21.6o", "payer": "ann"}, "This is no amount"),
+        ({"extent": "amount", "amount": "1.000", "payer": "ann"}, "This is no amount"),
+        ({"extent": "amount", "amount": "-5", "payer": "ann"}, "This is no amount"),
+        ({"extent": "amount", "amount": "0", "payer": "ann"}, "above 0"),
+        ({"extent": "amount", "amount": "40.01", "payer": "ann"}, "Only 40.00 of order is left"),
+        ({"extent": "amount", "amount": "5", "payer": "bob"}, "bob paid nothing"),
+        ({"extent": "legs", "leg2": "4.01"}, "Only 4.00 of order#2 is left"),
+        ({"extent": "legs", "leg1": "40"}, "shop has 36.00 available, and would have to pay 40.00"),
+        ({"extent": "legs"}, "at least one leg"),
+        ({"extent": "whole", "reason": " "}, "Give a reason"),
+        ({"extent": "whole", "reason": "ü" * 129}, "at most 256 bytes"),
+    ],
+)
+def test_form_previews_or_says_what_is_wrong_and_stays(web, fields, words):
+    answer = preview(web, form_of(web, "refund", "order"), **fields)
+    assert words in text_of(answer)
+    assert ('name="reason"' in answer.text) is (" gets " not in words or "Choose" in words)
+
+
+def test_payment_with_a_top_up_asks_for_its_legs(bank, web):
+    bank.submit([legs.transfer("cards", "bob", 5_00), legs.transfer("bob", "shop", 30_00)], tx_id="topped")
+    form = form_of(web, "refund", "topped")
+    assert "Give an amount for each leg" in text_of(preview(web, form, extent="amount", amount="3", payer="bob"))
+
+
+def test_double_click_back_and_reload_refund_once(bank, web):
+    form = form_of(web, "refund", "order")
+    shown = preview(web, form, extent="amount", amount="10", payer="ann")
+    with ThreadPoolExecutor(4) as pool:
+        answers = [*pool.map(lambda _: confirm(web, shown), range(4)), confirm(web, shown)]
+    assert all("Recorded as" in text_of(answer) for answer in answers)
+    for address in (form, str(shown.url)):
+        assert "This form was already sent" in text_of(web.get(address))
+    assert balances(bank) == {"ann": 70_00, "bob": 100_00, "shop": 27_00, "fees": 3_00}
+    confirm(web, preview(web, form_of(web, "refund", "order"), extent="amount", amount="10", payer="ann"))
+    assert balances(bank)["ann"] == 80_00
+
+
+def test_second_person_with_the_same_form_is_told_of_the_first_refund(bank, web):
+    shown = [preview(web, form_of(web, "refund", "order"), extent="legs", leg1=amount) for amount in ("5", "7")]
+    confirm(web, shown[0])
+    second = confirm(web, shown[1], **{"x-name": "tom"})
+    assert (second.status_code, balances(bank)["ann"]) == (409, 65_00)
+    assert re.search("already sent.* by maria@shop.example .* ann gets 5.00", text_of(second))
+
+
+def test_form_sends_nothing_after_a_refund_by_other_means(bank, web):
+    shown = preview(web, form_of(web, "refund", "order"), extent="legs", leg1="5")
+    bank.reverse("order#1", 5_00)
+    assert "out of date" in text_of(confirm(web, shown))
+    assert balances(bank)["ann"] == 65_00
+
+
+def test_only_what_the_preview_has_shown_is_sent(bank, web):
+    shown = preview(web, form_of(web, "refund", "order"), extent="legs", leg1="5")
+    changed = web.post(target_of(shown).replace("leg1=5", "leg1=6"), headers={"origin": HOME})
+    assert "Nothing was sent. The preview no longer fits" in text_of(changed)
+    bank.transfer("shop", "cards", 36_00)
+    assert "Nothing was sent. Insufficient funds" in text_of(confirm(web, shown))
+    assert balances(bank)["ann"] == 60_00
+
+
+@contextmanager
+def around_writes(before=lambda: None, after=lambda: None):
+    real = BankClient.try_submit
+
+    async def try_submit(*arguments, **options):
+        before()
+        sent = await real(*arguments, **options)
+        after()
+        return sent
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(BankClient, "try_submit", try_submit)
+        yield
+
+
+def test_new_form_tries_again_after_the_ledger_has_refused(bank, web):
+    shown = preview(web, form_of(web, "refund", "order"), extent="whole")
+    with around_writes(before=lambda: bank.transfer("shop", "cards", 1_00)):
+        refused = confirm(web, shown)
+    assert "The bank refused this, and nothing moved. Insufficient funds" in text_of(refused)
+    bank.transfer("cards", "shop", 1_00)
+    assert "The bank refused this" in text_of(confirm(web, shown))
+    confirm(web, preview(web, str(follow(web, refused, "Open a new form").url), extent="whole"))
+    assert balances(bank) == {"ann": 100_00, "bob": 100_00}
+
+
+def lose():
+    raise OutcomeUnknown(Refusal(Code.UNKNOWN, "OUTCOME_UNKNOWN", "no answer", retryable=True))
+
+
+@pytest.mark.parametrize("moment", ["before", "after"])
+def test_unknown_outcome_offers_the_same_id_until_the_bank_answers(bank, web, monkeypatch, moment):
+    async def is_down(*_, **__):
+        raise Unavailable(Refusal(Code.UNAVAILABLE, "NO_LEADER", "no leader"))
+
+    shown = preview(web, form_of(web, "refund", "order"), extent="legs", leg1="5")
+    with around_writes(**{moment: lose}):
+        unknown = confirm(web, shown)
+    with monkeypatch.context() as patch:
+        patch.setattr(BankClient, "list_currencies", is_down)
+        still_unknown = confirm(web, unknown)
+    for answer in (unknown, still_unknown):
+        assert ("The outcome is unknown" in text_of(answer), target_of(answer)) == (True, target_of(shown))
+    assert "Recorded as" in text_of(confirm(web, still_unknown))
+    assert balances(bank)["ann"] == 65_00
+
+
+@pytest.mark.parametrize(
+    ("origin", "site", "is_sent"),
+    [
+        ("https://evil.example", "cross-site", False),
+        ("http://localhost:8000", "same-site", False),
+        ("null", "cross-site", False),
+        ("null", None, False),
+        (None, None, False),
+        ("null", "same-origin", True),  # The host application has set Referrer-Policy: no-referrer.
+    ],
+)
+def test_form_from_another_site_is_refused(bank, web, origin, site, is_sent):
+    shown = preview(web, form_of(web, "refund", "order"), extent="whole")
+    headers = {"sec-fetch-site": site, "sec-fetch-dest": "document"} if site else {}
+    assert confirm(web, shown, origin, **headers).status_code == (200 if is_sent else 403)
+    assert (balances(bank) != PAID) is is_sent
+
+
+def test_buttons_and_writes_follow_the_role(bank, web):
+    bank.hold("bob", "cafe", 5_00, tx_id="tab")
+    pages = [("transaction", "order"), ("transaction", "tab"), ("account", "ann")]
+    offered = {role: [buttons(web, *page, **{"x-role": role}) for page in pages] for role in STAFF["roles"]}
+    assert offered == {
+        "reader": [[], [], []],
+        "teller": [["Refund"], ["Release the hold"], []],
+        "manager": [["Refund"], ["Release the hold"], ["Freeze"]],
+    }
+    assert "nothing here that you may freeze" in text_of(web.get("/freeze?id=ann"))
+    web.headers["x-role"] = "manager"
+    freeze, refund = (
+        preview(web, form_of(web, "freeze", "ann")),
+        preview(web, form_of(web, "refund", "order"), extent="whole"),
+    )
+    assert "You may not send this" in text_of(confirm(web, freeze, **{"x-role": "teller"}))
+    assert confirm(web, refund, **{"x-role": "reader"}).status_code == 403
+    assert (bank.get_account("ann").state, balances(bank)) == ("open", PAID)
+
+
+def test_release_frees_what_the_preview_has_shown_or_nothing(bank, web):
+    hold = bank.hold("bob", "cafe", 30_00, tx_id="tab")
+    shown = preview(web, form_of(web, "release", "tab"))
+    assert "bob can spend again 30.00 cafe can no longer capture 30.00" in text_of(shown)
+    bank.capture(hold, 10_00, final=False, tx_id="round-1")
+    assert "out of date" in text_of(confirm(web, shown))
+    shown = preview(web, form_of(web, "release", "tab"), reason="guest has left")
+    for _ in range(2):
+        assert re.search(
+            "by maria@shop.example .*: guest has left bob can spend again 20.00", text_of(confirm(web, shown))
+        )
+    assert (bank.get_hold("tab").state, bank.get_account("bob").available) == ("released", 90_00)
+    refund = follow(web, web.get("/transaction?id=tab"), "Refund")
+    confirm(web, preview(web, str(refund.url), extent="whole"))
+    assert balances(bank) == PAID
+
+
+@pytest.mark.parametrize("before", ["open", "no-debits"])
+def test_unfreezing_goes_back_to_the_state_before_the_freeze(bank, web, before):
+    web.headers["x-role"] = "manager"
+    if before != "open":
+        bank.update_account("ann", state=before)
+    for _ in range(2):
+        freeze = preview(web, form_of(web, "freeze", "ann"), reason="stolen card")
+        assert "Changed by maria@shop.example state frozen" in text_of(confirm(web, freeze))
+        assert "nothing here that you may freeze" in text_of(web.get("/freeze?id=ann"))
+        bank.update_account("ann", labels={"case": "7"})
+        confirm(web, preview(web, form_of(web, "unfreeze", "ann")))
+        confirm(web, freeze)  # An old form does not freeze it again.
+        assert bank.get_account("ann").state == before
+
+
+@pytest.mark.parametrize("tx_id", ["ü" * 60, "a&b=c/../?", "order 7"])
+def test_any_id_can_be_refunded(bank, web, tx_id):
+    bank.submit([legs.transfer("bob", "cafe", 1_00)] * 2, tx_id=tx_id)
+    confirm(web, preview(web, form_of(web, "refund", f"{tx_id}#2"), extent="whole"))
+    assert balances(bank) == PAID
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_forms_that_open_in_one_state_refund_at_most_once_and_exactly_as_shown(bank, web, seed):
+    """The model counts the refunds. A form pays only if none was made since it opened."""
+    chance, forms, refunds, expected = random.Random(seed), [], 0, Counter(PAID)
+    for _ in range(30):
+        step = chance.choice(["open", "open", "confirm", "confirm", "confirm", "elsewhere"])
+        cents = chance.randint(1, 99)
+        if step == "open" or not forms:
+            shown = preview(web, form_of(web, "refund", "order"), extent="legs", leg1=f"0.{cents:02}")
+            forms.append((shown, refunds, cents))
+            continue
+        if step == "elsewhere":
+            bank.reverse("order#1", cents)
+        else:
+            shown, seen, cents = chance.choice(forms[-3:])
+            confirm(web, shown)
+            cents = cents if seen == refunds else 0
+        refunds += bool(cents)
+        expected.update(ann=cents, shop=-cents)
+        assert balances(bank) == expected
+    assert refunds > 2
+
+
+@pytest.mark.processes
+@pytest.mark.tools
+def test_tenant_acts_under_its_token_with_its_id_prefix_and_logs_no_denial(tmp_path):
+    with secured_node(tmp_path) as url, SyncBankClient.from_url(url, token=TOKENS["admin"]) as bank:
+        bank.submit([legs.open("cards", floor=NO_FLOOR), legs.open("acme:till"), legs.open("fees")])
+        bank.submit([legs.transfer("cards", "acme:till", 9_00), legs.transfer("acme:till", "fees", 1_00)], tx_id="sale")
+        bank.transfer("acme:till", "fees", 1_00, tx_id="rent")
+        with console(url, "acme") as web:
+            assert [buttons(web, "transaction", name) for name in ("sale", "rent")] == [["Refund"], []]
+            assert buttons(web, "account", "acme:till") == []
+            assert "/account?id=cards" not in web.get("/transaction?id=sale").text
+            form = form_of(web, "refund", "sale")
+            assert "Give an amount for each leg" in text_of(preview(web, form, extent="whole"))
+            done = confirm(web, preview(web, form, extent="legs", leg1="2"))
+            assert re.search(r"Recorded as acme-sale:refund-\w+ by acme ", text_of(done))
+            sign_in(web, TOKENS["reader"])
+            assert buttons(web, "transaction", "sale") == []
+        assert bank.get_account("acme:till").balance == 5_00
+    assert "call=dry_run" not in "".join(path.read_text() for path in tmp_path.rglob("*.log"))
