@@ -54,8 +54,8 @@ def create_app(
       bank: a URL such as "bank://h1:7401/main", a folder, which is shared as with `shared=True`, or ":memory:".
       roles: a function for each role, such as "reader", "teller" or "manager". It gets Starlette's `Request`, may be
         async, and grants the role only by returning True. A request without any role is refused. A role allows what
-        it allows a token that owns every account except `@opening`. If the bank has tokens, the token decides
-        instead. A bank without tokens is refused without `roles`.
+        it allows a token that owns every account except `@opening`, so "admin" allows everything. If the bank has
+        tokens, the token decides instead. A bank without tokens is refused without `roles`.
       caller: a function like those, which returns the name to record on each row. Any role that writes needs it.
       allowed_hosts: the names under which the application is reached, besides IP addresses and localhost. "*" allows
         every name.
@@ -97,7 +97,9 @@ def build_app(
     names = [name if name == "*" else host_name(name) for name in allowed_hosts]
     # A read-only server must not create a folder's bank: the empty bank would look as if all accounts were gone.
     may_create = create and (bank == MEMORY or (people is not None and people.may_write))
-    clients = Clients(bank, options, has_roles=people is not None, create=may_create, backup_wait=backup_wait)
+    clients = Clients(
+        bank, options, serves_without_token=people is not None, create=may_create, backup_wait=backup_wait
+    )
 
     @asynccontextmanager
     async def lifespan(_: FastAPI) -> AsyncIterator[None]:

@@ -73,7 +73,7 @@ _NO_ROOM: Final = Refusal(
 
 @attrs.frozen
 class _Holder:
-    """Whoever has this token. Tokens themselves compare by identity."""
+    """The callers that have this token. Tokens themselves compare by identity."""
 
     token: Token = attrs.field(eq=lambda token: token.text)
 
@@ -119,7 +119,7 @@ class Clients:
         where: FilePath,
         options: dict[str, Any],
         *,
-        has_roles: bool,
+        serves_without_token: bool,
         create: bool = True,
         backup_wait: bool = WAIT_IF_ARCHIVED,
     ) -> None:
@@ -131,7 +131,7 @@ class Clients:
         if given := [name for name in ("certificate", "key", "token") if options.get(name)]:
             raise ValueError(f"the web server takes no {given[0]}: it would lend its rights to everyone (leave it out)")
         if not is_url(where):
-            if not has_roles:
+            if not serves_without_token:
                 raise ValueError('a bank in a folder or in memory has no tokens (pass roles={"reader": is_staff})')
             if options.get("ca"):
                 raise ValueError("ca is for a server, and this bank is a folder (leave it out, or give a URL)")

@@ -1,10 +1,10 @@
 """The host application says who may do what, and the node enforces and records it."""
 
+import re
 import subprocess
 import sys
 import threading
 from contextlib import contextmanager
-from time import monotonic
 
 import anyio
 import pytest
@@ -12,8 +12,7 @@ from fastapi import FastAPI, HTTPException
 from starlette.testclient import TestClient
 
 from bankd import open_bank
-from bankd.client import SyncBankClient
-from bankd.web import app as web_app
+from bankd.client import BankClient, SyncBankClient
 from bankd.web import create_app
 from bankd.wire.methods import Feature
 from docs.generators.routes_table import PAGE
@@ -108,6 +107,15 @@ def test_role_allows_what_it_allows_a_token_that_owns_all_but_the_opening_accoun
         assert {row["tx_id"][:-1]: row["caller"] for row in rows} == {
             role: f"{role}@shop.example" for role in ROLES[2:]
         }
+
+
+def test_audit_log_names_the_person(folder, caplog):
+    caplog.set_level("INFO")
+    with mounted(create_app(folder, **BY_HEADERS)) as http:
+        write(http, "open with money", "a", x_roles="admin", x_name="Maria Rossi")
+        write(http, "force", "b", x_roles="teller", x_name="tom")
+    who = [re.match("audit who=(.*) host=", line)[1] for line in caplog.messages if line.startswith("audit ")]
+    assert who == ["'Maria Rossi'", "'tom'"]
 
 
 def test_any_name_that_a_row_can_store_is_recorded_and_survives_a_restart(folder):
@@ -221,12 +229,17 @@ def test_node_that_would_ignore_the_role_gets_no_write():
         assert node.tx_id_counts == {}
 
 
-def test_long_poll_of_a_mount_ends_early(folder, monkeypatch):
-    monkeypatch.setattr(web_app, "POLL_S_MAX", 0.05)
+def test_long_poll_of_a_mount_waits_at_most_3_seconds(folder, monkeypatch):
+    real, waits = BankClient.list_changes, []
+
+    async def list_changes(client, wait_s):
+        waits.append(wait_s)
+        return await real(client)
+
+    monkeypatch.setattr(BankClient, "list_changes", list_changes)
     with mounted(create_app(folder, **READERS)) as http:
-        began = monotonic()
-        assert http.get("/bank/v1/changes?wait_s=30").json()["changes"] == []
-        assert monotonic() - began < 25
+        assert [http.get(f"/bank/v1/changes?wait_s={wait_s}").status_code for wait_s in (1, 30)] == [200, 200]
+    assert waits == [1, 3]
 
 
 def test_caller_that_leaves_a_poll_gets_a_response_for_the_hosts_middleware(folder):

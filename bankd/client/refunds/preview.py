@@ -18,6 +18,7 @@ from bankd.client.refunds.requests import (
     Reversal,
     WriteFields,
     id_to_refund,
+    new_reversal,
     refund_transaction,
     refund_transfer,
     reversing_leg,
@@ -25,7 +26,7 @@ from bankd.client.refunds.requests import (
 from bankd.client.results import Transfer
 from bankd.client.rules.refunds import refusals
 from bankd.client.rules.refunds.arguments import LegsLike, PayerLike, Refund
-from bankd.client.rules.totals import add_up
+from bankd.client.rules.totals import add_up, has_moved
 from bankd.client.toolkit.argument_types import IntLike, TextLike
 from bankd.client.toolkit.arguments import text
 from bankd.client.toolkit.lookups import ClientLookups
@@ -102,6 +103,11 @@ async def plan_reverse(
     return _plan_of(outcome, dry_runs.is_denied)
 
 
+async def draft_refund(client: Client, payment: Transaction, refund: Refund) -> Reversal:
+    """Return what `reverse_transaction` would send under a new id. The console previews it, and sends exactly that."""
+    return await new_reversal(ClientLookups(client, countdown(client, None)), payment, refund, force=False, labels=None)
+
+
 @attrs.define
 class _DryRuns:
     """Takes the place of the write in a refund."""
@@ -118,11 +124,14 @@ class _DryRuns:
 
 
 def _plan_of(outcome: Transaction, is_denied: bool) -> RefundPlan:
-    changes = []
     # A retry of a recorded refund would change no balance.
-    currency_sums = [] if outcome.repeated else add_up(outcome.legs)
-    for sums in currency_sums:
-        # The account that gains the most comes first. The inner sort breaks ties by id.
-        accounts = sorted(sorted({*sums.got, *sums.paid}), key=sums.change, reverse=True)
-        changes += [BalanceChange(name, sums.change(name), sums.currency, sums.exponent) for name in accounts]
-    return RefundPlan(tuple(changes), outcome.legs, outcome.repeated, is_denied)
+    return RefundPlan(() if outcome.repeated else changes_of(outcome), outcome.legs, outcome.repeated, is_denied)
+
+
+def changes_of(outcome: Transaction) -> tuple[BalanceChange, ...]:
+    """Return how a transaction changes each balance. Within a currency, the account that gets the most comes first."""
+    return tuple(
+        BalanceChange(name, sums.change(name), sums.currency, sums.exponent)
+        for sums in add_up([*filter(has_moved, outcome.legs)])
+        for name in sorted(sorted({*sums.got, *sums.paid}), key=sums.change, reverse=True)  # Ties go by id.
+    )

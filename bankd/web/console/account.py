@@ -51,7 +51,7 @@ async def account(visit: Visit) -> Values:
     freeze = Freeze(shown_account, name_for(shown_account.state))
     return {
         "account": shown_account,
-        **await done_values(visit),
+        **await done_values(visit, lambda leg: leg.kind is LegKind.UPDATE and leg.source == shown_account.account),
         "action": freeze.name if await is_offered(visit, freeze) else "",
         "is_filtered": is_filtered,
         "activity": activity,

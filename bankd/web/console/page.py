@@ -20,7 +20,7 @@ from bankd.client import Account, BankClient
 from bankd.client.toolkit.reads import NodeReads
 from bankd.client.toolkit.tokens import Token
 from bankd.errors import BankError, Code, Refusal
-from bankd.types import AtLeast, Currency, LogIndex
+from bankd.types import Currency, Stale
 from bankd.web.clients import Lent, client_for
 from bankd.web.console.notation import ZONE
 from bankd.web.console.rendering import render
@@ -33,6 +33,7 @@ from bankd.web.roles import PERSON_KEY, own_path
 # A slower page sends its top first, with a note that it is working. Its status is then 200.
 WORKING_AFTER_S: Final = 0.7
 HISTORY_S: Final = 300.0  # the timeout of a call that may read the whole history, as after the start of a node
+LOOK_S: Final = 10.0  # for a lookup that only adds detail, and so need not wait that long
 
 Values = Mapping[str, object]  # for a template
 
@@ -156,11 +157,12 @@ class Page:
         visit = Visit(bank, lent.may_write, request.query_params, currencies=(), chart=request.app.state.chart)
         account = await bank.get_account(visit.id()) if self.is_of_account else None
         currencies = await bank.list_currencies(at_least=account.index if account else None)
-        readable = await NodeReads(bank, AtLeast(LogIndex(1)), lambda: None).read_prefixes()  # Any node knows them.
+        readable = await NodeReads(bank, Stale(), lambda: None).read_prefixes()  # Any node knows them.
         return attrs.evolve(visit, currencies=currencies, readable=readable, account=account)
 
     def _failure(self, request: Request, status: int, message: str) -> tuple[int, str]:
-        return status, _failure(request, status, message, self.title, self.form)
+        lacks_account = self.is_of_account and status in (403, 404)  # No filter can fix that.
+        return status, _failure(request, status, message, self.title, "" if lacks_account else self.form)
 
 
 def _top(request: Request, title: str, menu: str, token: Token) -> str:

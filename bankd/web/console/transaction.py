@@ -23,7 +23,7 @@ from bankd.web.console.actions.flow import done_values, is_offered
 from bankd.web.console.actions.refund import Refund
 from bankd.web.console.actions.release import Release
 from bankd.web.console.finding import Found
-from bankd.web.console.page import NotFound, Values, Visit
+from bankd.web.console.page import LOOK_S, NotFound, Values, Visit
 from bankd.web.console.payment import chains_of, notes, stopped_leg, sums, total_text
 from bankd.web.console.payment_list import find_payments
 from bankd.web.console.pictures import flow
@@ -32,8 +32,6 @@ from bankd.web.console.pictures import flow
 # the links of the legs and the holds.
 LEGS_PER_PAGE: Final = 25
 FOLLOW_UPS_MAX: Final = 50
-# For a lookup that only adds detail. After a node has started, an account's history may take longer than this.
-LOOK_S: Final = 10.0
 
 
 async def transaction(visit: Visit) -> Values:
@@ -57,6 +55,7 @@ async def transaction(visit: Visit) -> Values:
         # A waterfall pays one amount to several targets in order. The explanation of a refusal recognizes it by
         # `to_ceiling`, which the last leg lacks. Set it, or the text would describe a payment from several sources.
         refused_leg = attrs.evolve(refused_leg, to_ceiling=True)
+    own_ids = {row.tx_id for row in recorded.legs}
     total, heading_notes = _heading(payment)
     return {
         "payment": payment,
@@ -77,7 +76,7 @@ async def transaction(visit: Visit) -> Values:
         "follow_ups": sorted([*follow_ups, *refused_follow_ups], key=lambda one: one.index),
         "has_more_follow_ups": has_more,
         "refusals": refusals_page,
-        **await done_values(visit),
+        **await done_values(visit, lambda leg: (leg.reverses or leg.hold) in own_ids),
         "refundable": await _refundable_ids(visit, payment, [*filter(None, holds)]),
         "releasable": [hold.id for hold in holds if hold and await is_offered(visit, Release(hold))],
         "accounts": await _readable_accounts(bank, [leg.source for leg in legs if leg.source and not leg.target]),

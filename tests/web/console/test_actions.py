@@ -11,8 +11,9 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 
 from bankd import SyncBankClient, open_bank
-from bankd.client import NO_FLOOR, BankClient, legs
+from bankd.client import NO_FLOOR, BankClient, Transaction, legs
 from bankd.errors import Code, OutcomeUnknown, Refusal, Unavailable
+from bankd.types import TransferStatus
 from tests.web.conftest import TOKENS, secured_node
 from tests.web.console.browsing import HOME, console, follow, links, sign_in, text_of
 
@@ -117,7 +118,7 @@ def test_amount_asks_who_gets_it_and_who_bears_it(bank, web):
         ({"extent": "amount", "amount": "40.01", "payer": "ann"}, "Only 40.00 of order is left"),
         ({"extent": "amount", "amount": "5", "payer": "bob"}, "bob paid nothing"),
         ({"extent": "legs", "leg2": "4.01"}, "Only 4.00 of order#2 is left"),
-        ({"extent": "legs", "leg1": "40"}, "shop has 36.00 available, and would have to pay 40.00"),
+        ({"extent": "legs", "leg1": "40"}, "Insufficient funds: shop had 36.00 available"),
         ({"extent": "legs"}, "at least one leg"),
         ({"extent": "whole", "reason": " "}, "Give a reason"),
         ({"extent": "whole", "reason": "ü" * 129}, "at most 256 bytes"),
@@ -132,6 +133,7 @@ def test_form_previews_or_says_what_is_wrong_and_stays(web, fields, words):
 def test_payment_with_a_top_up_asks_for_its_legs(bank, web):
     bank.submit([legs.transfer("cards", "bob", 5_00), legs.transfer("bob", "shop", 30_00)], tx_id="topped")
     form = form_of(web, "refund", "topped")
+    assert re.findall(r'name="payer" value="(\w+)"( checked)?', web.get(form).text) == [("cards", ""), ("bob", "")]
     assert "Give an amount for each leg" in text_of(preview(web, form, extent="amount", amount="3", payer="bob"))
 
 
@@ -173,14 +175,12 @@ def test_only_what_the_preview_has_shown_is_sent(bank, web):
 
 
 @contextmanager
-def around_writes(before=lambda: None, after=lambda: None):
+def around_writes(before):
     real = BankClient.try_submit
 
     async def try_submit(*arguments, **options):
         before()
-        sent = await real(*arguments, **options)
-        after()
-        return sent
+        return await real(*arguments, **options)
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(BankClient, "try_submit", try_submit)
@@ -198,8 +198,67 @@ def test_new_form_tries_again_after_the_ledger_has_refused(bank, web):
     assert balances(bank) == {"ann": 100_00, "bob": 100_00}
 
 
-def lose():
-    raise OutcomeUnknown(Refusal(Code.UNKNOWN, "OUTCOME_UNKNOWN", "no answer", retryable=True))
+@contextmanager
+def losing(moment):
+    """Lose the request "before" the bank has it, or its answer "after". `try_submit` returns that as its error."""
+    real = BankClient.try_submit
+    error = OutcomeUnknown(Refusal(Code.UNKNOWN, "OUTCOME_UNKNOWN", "no answer", retryable=True))
+
+    async def try_submit(*arguments, **options):
+        if moment == "after":
+            await real(*arguments, **options)
+        return Transaction(options["tx_id"], TransferStatus.UNKNOWN, 0, 0, (), error)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(BankClient, "try_submit", try_submit)
+        yield
+
+
+def test_try_after_an_unknown_outcome_does_not_say_that_nothing_was_sent(bank, web):
+    shown = preview(web, form_of(web, "refund", "order"), extent="legs", leg1="5")
+    with losing("before"):
+        unknown = confirm(web, shown)
+    bank.transfer("shop", "cards", 36_00)
+    again = text_of(confirm(web, unknown))
+    assert ("may still take effect" in again, "Nothing was sent" in again) == (True, False)
+
+
+def test_form_that_opens_during_a_refund_gets_that_refunds_id(bank, web, monkeypatch):
+    shown = preview(web, form_of(web, "refund", "order"), extent="legs", leg1="5")
+    as_read_before = bank.get_transaction("order")
+    confirm(web, shown)
+    real = BankClient.get_transaction
+
+    async def get_transaction(client, tx_id):
+        return as_read_before if tx_id == "order" else await real(client, tx_id)
+
+    monkeypatch.setattr(BankClient, "get_transaction", get_transaction)
+    assert "This form was already sent" in text_of(web.get("/refund?id=order"))
+
+
+def test_release_frees_no_more_than_shown_if_the_hold_grows_at_the_last_moment(bank, web):
+    hold = bank.hold("bob", "cafe", 30_00, tx_id="tab")
+    shown = preview(web, form_of(web, "release", "tab"))
+    with around_writes(before=lambda: bank.submit([legs.extend(hold, 5_00)])):
+        confirm(web, shown)
+    assert bank.get_hold("tab").held == 5_00
+
+
+def test_refusal_in_the_preview_has_amounts_as_people_write_them(bank, web):
+    bank.update_account("ann", ceiling=61_00)
+    words = text_of(preview(web, form_of(web, "refund", "order"), extent="whole"))
+    assert ("Ceiling exceeded" in words, "1.00" in words, "minor units" in words) == (True, True, False)
+
+
+def test_notice_of_success_is_only_for_an_action_on_this_subject(bank, web):
+    done = confirm(web, preview(web, form_of(web, "refund", "order"), extent="whole")).url.params["done"]
+    bank.transfer("bob", "cafe", 1, tx_id="other")
+    for page, subject, tx_id in [
+        ("account", "cafe", "other"),
+        ("account", "ann", done),
+        ("transaction", "other", done),
+    ]:
+        assert 'id="done"' not in web.get(f"/{page}", params={"id": subject, "done": tx_id}).text
 
 
 @pytest.mark.parametrize("moment", ["before", "after"])
@@ -208,13 +267,13 @@ def test_unknown_outcome_offers_the_same_id_until_the_bank_answers(bank, web, mo
         raise Unavailable(Refusal(Code.UNAVAILABLE, "NO_LEADER", "no leader"))
 
     shown = preview(web, form_of(web, "refund", "order"), extent="legs", leg1="5")
-    with around_writes(**{moment: lose}):
+    with losing(moment):
         unknown = confirm(web, shown)
     with monkeypatch.context() as patch:
         patch.setattr(BankClient, "list_currencies", is_down)
         still_unknown = confirm(web, unknown)
     for answer in (unknown, still_unknown):
-        assert ("The outcome is unknown" in text_of(answer), target_of(answer)) == (True, target_of(shown))
+        assert ("The outcome is unknown" in text_of(answer), target_of(answer)) == (True, f"{target_of(shown)}&again=1")
     assert "Recorded as" in text_of(confirm(web, still_unknown))
     assert balances(bank)["ann"] == 65_00
 
@@ -331,9 +390,14 @@ def test_tenant_acts_under_its_token_with_its_id_prefix_and_logs_no_denial(tmp_p
             assert buttons(web, "account", "acme:till") == []
             assert "/account?id=cards" not in web.get("/transaction?id=sale").text
             form = form_of(web, "refund", "sale")
-            assert "Give an amount for each leg" in text_of(preview(web, form, extent="whole"))
+            assert "Leave out the legs that accounts of others" in text_of(preview(web, form, extent="whole"))
             done = confirm(web, preview(web, form, extent="legs", leg1="2"))
             assert re.search(r"Recorded as acme-sale:refund-\w+ by acme ", text_of(done))
+            bank.submit([legs.transfer("cards", "acme:till", 3_00), legs.transfer("cards", "fees", 1)], tx_id="cart")
+            done = confirm(
+                web, preview(web, form_of(web, "refund", "cart"), extent="amount", amount="3", payer="cards")
+            )
+            assert bank.get_transaction(done.url.params["done"]).labels == {"bankd.refund": "payer"}
             sign_in(web, TOKENS["reader"])
             assert buttons(web, "transaction", "sale") == []
         assert bank.get_account("acme:till").balance == 5_00

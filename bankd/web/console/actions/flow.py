@@ -9,9 +9,11 @@ The server keeps no state. The address of each step has all that the step needs:
 
 The id follows from the state of the action's subject, such as the refunds of a payment. So two people who open the form
 in the same state get the same id, and the ledger takes only one of their writes. Once that state has changed, the form
-sends nothing.
+sends nothing. A tenant may see other legs or need another id prefix. Its form is then a different one, which only that
+second rule holds back.
 """
 
+import re
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from hashlib import sha256
 from itertools import count
@@ -20,22 +22,27 @@ from typing import Final, Protocol, cast
 import attrs
 from starlette.responses import RedirectResponse, Response
 
-from bankd.client import Leg, Transaction, TransactionRequest
-from bankd.client.rules.totals import add_up, has_moved
+from bankd.client import Leg, Transaction, TransactionRequest, Transfer
+from bankd.client.toolkit.argument_types import TextLike
 from bankd.client.toolkit.causes import NOTHING_KNOWN
 from bankd.client.toolkit.past import read_background
+from bankd.client.toolkit.reads import changes_of
 from bankd.errors import IdConflict, NotAllowed
 from bankd.types import ID_BYTES_MAX, LEGS_MAX, MEMO_BYTES_MAX, Reason
 from bankd.web.console import notation
-from bankd.web.console.page import Values, Visit
+from bankd.web.console.page import LOOK_S, Values, Visit
 from bankd.web.console.rendering import link
 
 _HASH_CHARS: Final = 12  # Ids are compared only among the forms of one subject.
-_LOOK_S: Final = 10.0  # for the details of a refusal
+_ID_END: Final = re.compile(rf":[a-z]+-[0-9a-f]{{{_HASH_CHARS}}}\Z")
 
 
 class Unfit(Exception):
     """The form asks for something that cannot be sent. The text says why, and is shown in the form."""
+
+    def __init__(self, why: str, missing_field: str = "") -> None:
+        super().__init__(why)
+        self.missing_field = missing_field  # one that the form shows only if it is needed
 
 
 @attrs.frozen
@@ -43,7 +50,7 @@ class Draft:
     """What an action would send, without its id and its reason."""
 
     legs: Sequence[Leg]
-    labels: Mapping[str, str] | None = None
+    labels: Mapping[str, TextLike] | None = None
 
 
 class Action(Protocol):
@@ -68,7 +75,7 @@ class Action(Protocol):
     def samples(self) -> Iterable[Leg]:
         """Legs that the action could send. A person who may send one of them may use it."""
 
-    async def draft(self, visit: Visit, tx_id: str) -> Draft:
+    async def draft(self, visit: Visit) -> Draft:
         """Return what the form's fields ask for. Raises Unfit."""
 
 
@@ -82,11 +89,8 @@ async def is_offered(visit: Visit, action: Action) -> bool:
     tx_id = None
     for leg in action.samples:
         tx_id = tx_id or _id_of(action, await _id_prefix(visit), attempt=0)
-        try:
-            if not (await visit.bank.dry_run([TransactionRequest([leg], tx_id)])).denied:
-                return True
-        except NotAllowed:  # A tenant gets this in place of `denied`.
-            continue
+        if await _outcome_if_allowed(visit, TransactionRequest([leg], tx_id)) is not None:
+            return True
     return False
 
 
@@ -107,25 +111,27 @@ async def confirm(read: ReadAction, visit: Visit) -> Values | Response:
     """Answer a POST: send exactly what the preview has shown, or nothing."""
     action = await read(visit)
     tx_id, shown = visit.text("tx_id"), visit.text("shown")
-    if (ended := await _why_ended(visit, action, tx_id)) is not None:
-        return _done_or(ended, action, shown)
     try:
         request = await _request_of(visit, action, tx_id)
         is_as_shown = _fingerprint(await _dry_run(visit, request)) == shown
         problem = "" if is_as_shown else "The preview no longer fits."
     except Unfit as error:
         problem = str(error)
+    # Read the subject again, as late as possible. The ledger stops only a write with the same id, and not one that
+    # another program makes between this check and ours.
+    if (ended := await _why_ended(visit, await read(visit), tx_id)) is not None:
+        return _done_or(ended, action, shown)
     if not problem:
         sent = await visit.bank.try_submit(request.legs, tx_id=tx_id, memo=request.memo, labels=request.labels)
         if sent.ok and not sent.repeated:
             return _done(action, tx_id)
         if sent.error is not None and not sent.index and not isinstance(sent.error, IdConflict):
             raise sent.error  # The ledger has recorded nothing that we know of.
-        problem = str(sent.error)
-    # The ledger has refused the write, or another request for this form has come first, as after a double click.
-    if (ended := await _why_ended(visit, await read(visit), tx_id)) is not None:
-        return _done_or(ended, action, shown)
-    return _values(action, "form", problem=f"Nothing was sent. {problem}")
+        # The ledger has refused the write, or another request for this form has come first, as after a double click.
+        if (ended := await _why_ended(visit, action, tx_id)) is not None:
+            return _done_or(ended, action, shown)
+        problem = f"{sent.error}."
+    return _values(action, "form", problem=problem, is_unsent=True)
 
 
 async def _why_ended(visit: Visit, action: Action, tx_id: str) -> Values | None:
@@ -133,7 +139,7 @@ async def _why_ended(visit: Visit, action: Action, tx_id: str) -> Values | None:
     # The subject was read first. So if this form's own write has changed it, the lookup finds that write.
     if tx_id and (recorded := await visit.bank.get_transaction(tx_id)) is not None:
         cause = "" if recorded.ok else await _cause(visit, recorded, is_recorded=True)
-        return _values(action, "used", recorded=recorded, changes=_changes(recorded), problem=cause)
+        return _values(action, "used", recorded=recorded, changes=changes_of(recorded), problem=cause)
     return None if tx_id == await _next_id(visit, action) else _values(action, "outdated")
 
 
@@ -148,19 +154,21 @@ def _done(action: Action, tx_id: str) -> Response:
     return _redirect(action.subject_page, id=action.subject_id, done=tx_id)
 
 
-async def done_values(visit: Visit) -> Values:
-    """Return the values for the notice on a subject's page after an action."""
-    recorded = await visit.bank.get_transaction(visit.text("done")) if visit.text("done") else None
-    is_done = recorded is not None and recorded.ok
-    return {"done": recorded if is_done else None, "done_changes": _changes(recorded) if recorded and is_done else []}
+async def done_values(visit: Visit, concerns: Callable[[Transfer], bool]) -> Values:
+    """Return the values for the notice on a subject's page after an action. `concerns` knows the subject's legs."""
+    tx_id = visit.text("done")
+    recorded = await visit.bank.get_transaction(tx_id) if _ID_END.search(tx_id) else None
+    if recorded is None or not recorded.ok or not any(map(concerns, recorded.legs)):
+        return {"done": None, "done_changes": ()}
+    return {"done": recorded, "done_changes": changes_of(recorded)}
 
 
 async def _preview(visit: Visit, action: Action, tx_id: str) -> Values:
     try:
         outcome = await _dry_run(visit, await _request_of(visit, action, tx_id))
     except Unfit as error:
-        return _values(action, "form", problem=str(error))
-    return _values(action, "preview", outcome=outcome, changes=_changes(outcome), shown=_fingerprint(outcome))
+        return _values(action, "form", problem=str(error), missing_field=error.missing_field)
+    return _values(action, "preview", outcome=outcome, changes=changes_of(outcome), shown=_fingerprint(outcome))
 
 
 async def _request_of(visit: Visit, action: Action, tx_id: str) -> TransactionRequest:
@@ -169,50 +177,37 @@ async def _request_of(visit: Visit, action: Action, tx_id: str) -> TransactionRe
         raise Unfit("Give a reason.")
     if len(reason.encode()) > MEMO_BYTES_MAX or any(char < " " or "\x7f" <= char <= "\x9f" for char in reason):
         raise Unfit(f"The reason may have at most {MEMO_BYTES_MAX} bytes, and no control characters.")
-    draft = await action.draft(visit, tx_id)
+    draft = await action.draft(visit)
+    if not draft.legs:
+        raise Unfit(f"There is nothing to {action.name}.")
     return TransactionRequest(draft.legs, tx_id, reason, labels=draft.labels)
 
 
 async def _dry_run(visit: Visit, request: TransactionRequest) -> Transaction:
     """Return the outcome that the request would have. Raises Unfit unless it would succeed."""
-    try:
-        run = await visit.bank.dry_run([request])
-    except NotAllowed as error:
-        raise Unfit(f"You may not send this: {error}.") from None
-    if run.denied or not visit.may_write:
-        raise Unfit("You may not send this. Ask someone who has the permission for all of its accounts.")
-    outcome = cast("Transaction", run.results[0])
+    if (outcome := await _outcome_if_allowed(visit, request)) is None:
+        advice = "Leave out the legs that accounts of others would pay back, or ask" if request.legs[1:] else "Ask"
+        raise Unfit(f"You may not send this. {advice} someone who has the permission.")
     if not outcome.ok:
         raise Unfit(await _cause(visit, outcome, is_recorded=False))
     return outcome
+
+
+async def _outcome_if_allowed(visit: Visit, request: TransactionRequest) -> Transaction | None:
+    try:
+        run = await visit.bank.dry_run([request])
+    except NotAllowed:  # A tenant gets this in place of `denied`.
+        return None
+    return None if run.denied or not visit.may_write else cast("Transaction", run.results[0])
 
 
 async def _cause(visit: Visit, refused: Transaction, *, is_recorded: bool) -> str:
     leg = next((leg for leg in refused.legs if leg.reason not in (Reason.OK, Reason.OTHER_LEG_REFUSED)), None)
     if leg is None or leg.reason is None:
         return f"The bank refuses this: {refused.error}."
-    known = await read_background(visit.bank, leg, lambda: _LOOK_S) if is_recorded else NOTHING_KNOWN
+    known = await read_background(visit.bank, leg, lambda: LOOK_S) if is_recorded else NOTHING_KNOWN
     cause = notation.cause(leg, known)
     return f"{notation.rule(leg.reason).capitalize()}{': ' if cause else ''}{cause}."
-
-
-@attrs.frozen
-class Change:
-    """What an account gets, less what it pays."""
-
-    account: str
-    amount: int
-    currency: str
-    exponent: int
-
-
-def _changes(outcome: Transaction) -> list[Change]:
-    """Return the change of each account's balance. Within a currency, the account that gets the most comes first."""
-    return [
-        Change(name, sums.change(name), sums.currency, sums.exponent)
-        for sums in add_up([*filter(has_moved, outcome.legs)])
-        for name in sorted(sorted({*sums.got, *sums.paid}), key=sums.change, reverse=True)
-    ]
 
 
 def _fingerprint(outcome: Transaction) -> str:
@@ -250,7 +245,7 @@ def _hash(*values: object) -> str:
 
 
 def _values(action: Action, step: str, **values: object) -> Values:
-    return {"action": action, "step": step, "problem": "", **values}
+    return {"action": action, "step": step, "problem": "", "missing_field": "", "is_unsent": False, **values}
 
 
 def _redirect(page: str, **query: object) -> Response:

@@ -41,7 +41,7 @@ class Freeze:
         )
         return [legs.update(self.subject_id, state=AccountState.FROZEN)] if can_change else []
 
-    async def draft(self, visit: Visit, tx_id: str) -> Draft:
+    async def draft(self, visit: Visit) -> Draft:
         if self.name == "freeze":
             return Draft([*self.samples])
         return Draft([legs.update(self.subject_id, state=await self._state_before(visit.bank))])

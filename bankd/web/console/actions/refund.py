@@ -5,29 +5,26 @@ turns that refusal into a question of the form.
 """
 
 from collections.abc import Iterable, Sequence
-from itertools import islice
-from typing import Any, Final, Self
+from typing import Final, Self
 
 import attrs
 
 from bankd.base.text.money_text import parse_money
 from bankd.client import Leg, Transaction, Transfer, legs
+from bankd.client.rules.refunds.arguments import Refund as Arguments
 from bankd.client.rules.rows import has_all_legs
 from bankd.client.rules.totals import add_up, is_charge, is_refundable
+from bankd.client.toolkit.reads import draft_refund
 from bankd.errors import (
     BankError,
-    IdConflict,
-    InsufficientFunds,
     InvalidArgument,
     InvalidReversal,
     NotAllowed,
-    TransferRefused,
 )
 from bankd.web.console import notation
 from bankd.web.console.actions.flow import Draft, Unfit
 from bankd.web.console.page import NotFound, Visit
 
-SAMPLES_MAX: Final = 25  # Each takes a call to the bank.
 SHARED: Final = "@shared"  # as the bearer: each account returns its share. No account's id begins with @.
 
 _BY_LEG: Final = "Give an amount for each leg."
@@ -62,11 +59,11 @@ class Refund:
 
     @property
     def samples(self) -> Iterable[Leg]:
-        by_payee = {leg.target: leg for leg in self.left}
-        return [
+        by_accounts = {(leg.source, leg.target): leg for leg in self.left}
+        return (
             legs.transfer(leg.target, leg.source, 1, currency=leg.currency, reverses=leg.tx_id)
-            for leg in islice(by_payee.values(), SAMPLES_MAX)
-        ]
+            for leg in by_accounts.values()
+        )
 
     @property
     def charges(self) -> Sequence[Transfer]:
@@ -88,19 +85,20 @@ class Refund:
         payees = {leg.target for leg in self.charges}
         return [leg for leg in self.left if leg.source not in payees] if len(add_up(self.charges)) == 1 else []
 
-    async def draft(self, visit: Visit, tx_id: str) -> Draft:
-        try:
-            plan = await visit.bank.plan_refund(self.payment.tx_id, tx_id=tx_id, **self._arguments(visit))
-        except (IdConflict, InvalidArgument, NotAllowed, TransferRefused) as error:
-            raise Unfit(self._explain(error)) from None
-        planned = [
-            legs.transfer(row.source, row.target, row.amount, currency=row.currency, reverses=row.reverses)
-            for row in plan.legs
-        ]
-        return Draft(planned, plan.legs[0].labels)  # The rule may add a label that tells a refund from a waived fee.
+    @property
+    def sole_payer(self) -> str:
+        """The only account that sent money, or "". A buyer who tops up looks just like a seller who pays a fee."""
+        sources = {leg.source for leg in self.charges}
+        return sources.pop() if len(sources) == 1 and has_all_legs(self.payment) else ""
 
-    def _arguments(self, visit: Visit) -> dict[str, Any]:
-        """Return the arguments of `plan_refund`. Raises Unfit."""
+    async def draft(self, visit: Visit) -> Draft:
+        try:
+            return Draft(*await draft_refund(visit.bank, self.payment, self._arguments(visit)))
+        except (InvalidArgument, InvalidReversal, NotAllowed) as error:
+            raise Unfit(self._explain(error), "bearer" if error.reason in _QUESTIONS else "") from None
+
+    def _arguments(self, visit: Visit) -> Arguments:
+        """Return what the form's fields ask of the rule. Raises Unfit."""
         extent = visit.text("extent")
         typed_legs = {leg: text for leg in self.charges if (text := visit.text(f"leg{leg.leg}").strip())}
         typed_amount = visit.text("amount").strip()
@@ -111,12 +109,12 @@ class Refund:
                 "You typed an amount under a choice that is not selected. Select that choice, or clear the amount."
             )
         if extent == "whole":
-            return {}
+            return Arguments()
         if extent == "legs":
             amounts = {leg.tx_id: _minor_units(text, leg) for leg, text in typed_legs.items()}
             if not any(amounts.values()):
                 raise Unfit("Give an amount above 0 for at least one leg.")
-            return {"legs": amounts}
+            return Arguments.of(amount=None, pro_rata=False, account=None, prefix=None, payer=None, legs=amounts)
         if not self.prices:
             raise Unfit(_BY_LEG)
         if not (amount := _minor_units(typed_amount or "0", self.prices[0])):
@@ -125,7 +123,7 @@ class Refund:
             raise Unfit("Choose who gets the amount.")
         bearer = visit.text("bearer")
         account = None if bearer in ("", SHARED) else bearer
-        return {"amount": amount, "payer": payers, "pro_rata": bearer == SHARED, "account": account}
+        return Arguments.of(amount, pro_rata=bearer == SHARED, account=account, prefix=None, payer=payers, legs=None)
 
     def _explain(self, error: BankError) -> str:
         """Reword an error of the client, which has minor units and names Python's arguments."""
@@ -135,10 +133,6 @@ class Refund:
         if isinstance(error, InvalidReversal) and "available" in known:
             leg = next((leg for leg in self.charges if leg.tx_id == known["reverses"]), self.charges[0])
             return f"Only {notation.money(leg, error.left)} of {known['reverses']} is left for this refund."
-        if isinstance(error, InsufficientFunds) and "available" in known:
-            leg = next((leg for leg in self.charges if leg.target == known.get("from")), self.charges[0])
-            has, needs = notation.money(leg, error.available), notation.money(leg, error.needed)
-            return f"Insufficient funds: {leg.target} has {has} available, and would have to pay {needs}."
         return f"This cannot be refunded: {error}."
 
 

@@ -36,5 +36,5 @@ class Release:
         # The leg names the amount, so that it cannot release more than the preview has shown.
         return [legs.release(self.hold, self.hold.held)] if self.hold.state is HoldState.OPEN else []
 
-    async def draft(self, visit: Visit, tx_id: str) -> Draft:
+    async def draft(self, visit: Visit) -> Draft:
         return Draft([*self.samples])
