@@ -16,7 +16,7 @@ from bankd.types import LegKind, Reason
 from bankd.web.console.notation import is_open_amount, upper_bound
 from bankd.web.console.payment import total_text
 
-BOX_PX: Final = 68  # the height of an account's box in a flow, with its gap; it must match console.css
+BOX_PX: Final = 68  # the least height of an account's box in a flow, with its gap, as in console.css
 BOXES_MAX: Final = 8  # on each side; the last one then stands for all further accounts
 BANDS_PX: Final = 32  # the width of all bands of one currency together
 
@@ -87,9 +87,8 @@ def flow(legs: Sequence[Transfer]) -> Flow | None:
         in_currency[code] += amount
     # A band is as wide as its share of its currency, but at least 2 pixels, so that it stays visible.
     widths = [max(BANDS_PX * amount / (in_currency[code] or 1), 2) for (*_, code), amount in amounts.items()]
-    # Center the boxes of each side vertically.
-    lefts = _stack([start for start, _, _, _ in amounts], widths, (height_px - BOX_PX * len(sources)) / 2)
-    rights = _stack([end for _, end, _, _ in amounts], widths, (height_px - BOX_PX * len(targets)) / 2)
+    lefts = _stack([start for start, _, _, _ in amounts], widths, height_px / len(sources))
+    rights = _stack([end for _, end, _, _ in amounts], widths, height_px / len(targets))
     bands = [
         Band(f"M0 {left:.1f}C50 {left:.1f} 50 {right:.1f} 100 {right:.1f}", round(width, 1), style)
         for (_, _, style, _), width, left, right in zip(amounts, widths, lefts, rights, strict=True)
@@ -97,9 +96,9 @@ def flow(legs: Sequence[Transfer]) -> Flow | None:
     return Flow(sources, targets, bands, height_px)
 
 
-def _stack(boxes: Sequence[int], widths: Sequence[float], top_px: float) -> list[float]:
+def _stack(boxes: Sequence[int], widths: Sequence[float], row_px: float) -> list[float]:
     """Return the height at which each band meets its box. The bands of a box lie side by side, around its middle."""
-    edges = {box: top_px + BOX_PX * (box + 0.5) for box in boxes}
+    edges = {box: row_px * (box + 0.5) for box in boxes}
     for box, width in zip(boxes, widths, strict=True):
         edges[box] -= width / 2
     middles = []
