@@ -1,5 +1,7 @@
 """A page in Chromium."""
 
+from contextlib import contextmanager
+
 import pytest
 from selenium import webdriver
 from selenium.webdriver.support.wait import WebDriverWait
@@ -41,8 +43,8 @@ class Page:
         return [entry for entry in self.browser.get_log("browser") if "Failed to load" not in entry["message"]]
 
 
-@pytest.fixture
-def page():
+@contextmanager
+def chromium():
     options = webdriver.ChromeOptions()
     options.binary_location = needs("chromium")
     for argument in ("--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage"):
@@ -52,3 +54,9 @@ def page():
     service = webdriver.ChromeService(needs("chromedriver", package="chromium-driver"))
     with webdriver.Chrome(options, service) as browser:
         yield Page(browser)
+
+
+@pytest.fixture
+def page():
+    with chromium() as opened:
+        yield opened

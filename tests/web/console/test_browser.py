@@ -7,6 +7,7 @@ from urllib.parse import urlencode
 import pytest
 from selenium.webdriver.common.by import By
 from selenium.webdriver.common.keys import Keys
+from selenium.webdriver.support.select import Select
 
 from bankd.cli.demo import marketplace
 from tests.ages import AGES
@@ -17,6 +18,7 @@ from tests.faults.processes.browser import (
 from tests.requirements import needs
 from tests.web.conftest import TOKENS
 from tests.web.console.conftest import EVIL, HTML
+from tests.web.console.hosting import FIND_LAYOUT_FAULTS, click, set_screen
 from tests.web.server import serving
 
 pytestmark = [
@@ -105,6 +107,39 @@ def test_tenant_finds_its_refusal_by_keyboard_and_nothing_of_others(tab, home):
     tab.wait("body", "You may not see this")
     tab.browser.find_element(By.XPATH, "//button[.='Sign out']").click()
     tab.wait("body", "Sign in to the console")
+
+
+@pytest.mark.nightly
+def test_every_menu_item_works_for_a_tenant_on_a_phone(tab):
+    browser = tab.browser
+    set_screen(tab, 390)
+    assert browser.execute_script(FIND_LAYOUT_FAULTS) == []
+    sign_in(tab, "acme")
+    shown = {
+        "Overview": "acme-1",
+        "Accounts": "acme:till",
+        "Payments": "acme-2",
+        "Open holds": "5.00 EUR",
+        "Totals": "EUR",
+        "Trial balance": "acme:till",
+        "Balance sheet": "Total Assets",
+        "Income statement": "Net income",
+        "Times in UTC": "Time zone",
+    }
+    assert [item.text for item in browser.find_elements(By.CSS_SELECTOR, ".menu a")] == [*shown]
+    for item, text in shown.items():
+        click(tab, item)
+        assert tab.text(".menu [aria-current]") == item
+        assert text in tab.text("main"), item
+        assert "wallet:" not in tab.text("main"), item
+        assert "JPY" not in tab.text("main"), item
+        assert browser.find_elements(By.ID, "failure") == [], item
+        assert browser.execute_script(FIND_LAYOUT_FAULTS) == [], item
+    Select(browser.find_element(By.NAME, "zone")).select_by_visible_text("Asia/Tokyo")
+    click(tab, "Save")
+    assert tab.text(".menu [aria-current]") == "Income statement"
+    assert "Times in Asia/Tokyo" in tab.text(".menu")
+    assert tab.errors() == []
 
 
 @pytest.mark.nightly
