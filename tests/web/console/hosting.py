@@ -2,19 +2,27 @@
 
 import asyncio
 import socket
+import subprocess
 import threading
 from contextlib import contextmanager
 from pathlib import Path
 
+import pytest
 import uvicorn
 from selenium.webdriver.common.by import By
 
 from bankd.web import create_app
+from tests.requirements import needs
 from tests.waiting import POLL_S, wait_until
 from tests.web.everyone import everyone
 
 PERSON = "maria.lindqvist@example.com"
 FIND_LAYOUT_FAULTS = Path(__file__).with_name("layout_faults.js").read_text()
+AXE = "axe-core@4.14.1"
+FIND_VIOLATIONS = """
+axe.run({resultTypes: ["violations"]}).then(result => arguments[0](
+    result.violations.map(one => `${one.impact} ${one.id}: ${one.nodes[0].html}`)))
+"""
 
 
 class Host:
@@ -22,8 +30,8 @@ class Host:
 
     def __init__(self, app, url):
         self.url = url
-        self.posts = 0  # that have arrived
-        self.posts_before_answer = 0  # No POST is answered until this many have arrived.
+        self.posts = 0  # that the console has handled
+        self.posts_before_answer = 0  # No POST is answered until the console has handled this many.
         self.cuts_connections = False  # in place of the answer to a POST
         self.server = uvicorn.Server(uvicorn.Config(self, log_config=None, ws="none", timeout_graceful_shutdown=5))
         self._app = app
@@ -32,13 +40,13 @@ class Host:
         if scope.get("method") != "POST":
             await self._app(scope, receive, send)
             return
-        self.posts += 1
         answer = []
 
         async def keep(message):
             answer.append(message)
 
         await self._app(scope, receive, keep)
+        self.posts += 1
         while self.posts < self.posts_before_answer:  # noqa: ASYNC110
             await asyncio.sleep(POLL_S)
         if self.cuts_connections:
@@ -62,6 +70,14 @@ def hosting(bank, **options):
         finally:
             host.server.should_exit = True
             thread.join()
+
+
+@pytest.fixture(scope="module")
+def axe(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("axe")
+    install = [needs("npm"), "install", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix", folder, AXE]
+    subprocess.run(install, check=True, capture_output=True, timeout=300)
+    return (folder / "node_modules/axe-core/axe.min.js").read_text()
 
 
 def set_screen(tab, width, height=800):

@@ -1,6 +1,5 @@
 """The console in Chromium, as `bankd web` serves it."""
 
-import subprocess
 from itertools import cycle
 from urllib.parse import urlencode
 
@@ -15,10 +14,15 @@ from tests.faults.processes.browser import (
     PHONE,
     page,  # noqa: F401
 )
-from tests.requirements import needs
 from tests.web.conftest import TOKENS
 from tests.web.console.conftest import EVIL, HTML
-from tests.web.console.hosting import FIND_LAYOUT_FAULTS, click, set_screen
+from tests.web.console.hosting import (
+    FIND_LAYOUT_FAULTS,
+    FIND_VIOLATIONS,
+    axe,  # noqa: F401
+    click,
+    set_screen,
+)
 from tests.web.server import serving
 
 pytestmark = [
@@ -27,11 +31,6 @@ pytestmark = [
     pytest.mark.parametrize("kind_of_bank", AGES, indirect=True, scope="session"),
 ]
 
-AXE = "axe-core@4.14.1"
-FIND_VIOLATIONS = """
-axe.run({resultTypes: ["violations"]}).then(result => arguments[0](
-    result.violations.map(one => `${one.impact} ${one.id}: ${one.nodes[0].html}`)))
-"""
 DESKTOP = {"width": 1360, "height": 900, "deviceScaleFactor": 1, "mobile": False}
 LOOKS = [(DESKTOP, "light"), (PHONE, "dark"), (DESKTOP, "dark"), (PHONE, "light")]  # in turn, to save time
 ADDRESSES = [
@@ -41,14 +40,6 @@ ADDRESSES = [
     *(f"{path}?{urlencode({'id': EVIL})}" for path in ("account", "statement")),
     f"search?{urlencode({'q': HTML})}",
 ]
-
-
-@pytest.fixture(scope="module")
-def axe(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("axe")
-    install = [needs("npm"), "install", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix", folder, AXE]
-    subprocess.run(install, check=True, capture_output=True, timeout=300)
-    return (folder / "node_modules/axe-core/axe.min.js").read_text()
 
 
 @pytest.fixture(scope="module")
@@ -72,7 +63,7 @@ def sign_in(tab, caller):
 
 
 @pytest.mark.nightly
-def test_pages_are_accessible_and_fit_a_phone_and_run_no_html_of_users(tab, home, axe):
+def test_pages_are_accessible_and_fit_a_phone_and_run_no_html_of_users(tab, home, axe):  # noqa: F811
     browser = tab.browser
     browser.execute_cdp_cmd("Page.addScriptToEvaluateOnNewDocument", {"source": axe})
     browser.refresh()

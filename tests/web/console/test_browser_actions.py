@@ -108,7 +108,7 @@ def preview(tab, host, action):
 
 
 def double_click(tab, host, text):
-    """Click, and click again when the first POST has arrived but has no answer yet.
+    """Click, and click again when the first POST has taken effect but has no answer yet.
 
     The mouse events bypass the driver, which would wait for the next page after the first click.
     """
@@ -123,7 +123,7 @@ def double_click(tab, host, text):
             for kind in ("mousePressed", "mouseReleased"):
                 event = mouse | {"type": kind, "clickCount": count}
                 devtools.send(json.dumps({"id": count, "method": "Input.dispatchMouseEvent", "params": event}))
-            wait_until("the POST arrives", lambda count=count: host.posts == count)
+            wait_until("the console has handled the POST", lambda count=count: host.posts == count)
 
 
 def assert_done(tab, action, by=PERSON):

@@ -11,8 +11,15 @@ from bankd.client import NO_FLOOR, Limit, legs
 from bankd.errors import Code, Refusal, Unavailable
 from bankd.web.console import page
 from tests.faults.processes.browser import chromium
-from tests.web.console.hosting import FIND_LAYOUT_FAULTS, click, control, hosting, set_screen
-from tests.web.console.test_browser import FIND_VIOLATIONS, axe  # noqa: F401
+from tests.web.console.hosting import (
+    FIND_LAYOUT_FAULTS,
+    FIND_VIOLATIONS,
+    axe,  # noqa: F401
+    click,
+    control,
+    hosting,
+    set_screen,
+)
 
 pytestmark = pytest.mark.tools
 
