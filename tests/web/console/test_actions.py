@@ -244,6 +244,14 @@ def test_release_frees_no_more_than_shown_if_the_hold_grows_at_the_last_moment(b
     assert bank.get_hold("tab").held == 5_00
 
 
+def test_payment_with_a_hold_has_a_button_for_each_and_says_that_a_refund_leaves_the_hold(bank, web):
+    bank.submit([legs.transfer("bob", "cafe", 9_00), legs.hold("bob", "cafe", 21_00)], tx_id="stay")
+    assert buttons(web, "transaction", "stay") == ["Release the hold", "Refund"]
+    assert "A refund ends no hold" in text_of(preview(web, form_of(web, "refund", "stay"), extent="whole"))
+    done = confirm(web, preview(web, form_of(web, "release", "stay#2")))
+    assert ("Recorded as" in text_of(done), buttons(web, "transaction", "stay")) == (True, ["Refund"])
+
+
 def test_refusal_in_the_preview_has_amounts_as_people_write_them(bank, web):
     bank.update_account("ann", ceiling=61_00)
     words = text_of(preview(web, form_of(web, "refund", "order"), extent="whole"))
@@ -348,7 +356,7 @@ def test_unfreezing_goes_back_to_the_state_before_the_freeze(bank, web, before):
         assert bank.get_account("ann").state == before
 
 
-@pytest.mark.parametrize("tx_id", ["ü" * 60, "a&b=c/../?", "order 7"])
+@pytest.mark.parametrize("tx_id", ["ü" * 60, "a&b=c/../?", "order 7", "-o'$(false)<b>"])
 def test_any_id_can_be_refunded(bank, web, tx_id):
     bank.submit([legs.transfer("bob", "cafe", 1_00)] * 2, tx_id=tx_id)
     confirm(web, preview(web, form_of(web, "refund", f"{tx_id}#2"), extent="whole"))

@@ -138,13 +138,14 @@ def test_list_of_refusals_has_the_leg_with_the_cause(web):
     assert "Other leg refused" not in shown
 
 
-def test_total_state_and_command_of_a_tenant_come_from_the_legs_that_it_sees(web, tenant):
+def test_total_state_and_refund_of_a_tenant_come_from_the_legs_that_it_sees(web, tenant):
     assert lines(web.get("/search?q=43.33")) == [("shared", "Partly refunded 2.22 EUR refunded 43.33 EUR")]
     assert lines(tenant.get("/search?q=41.11")) == [("shared", "Paid 41.11 EUR")]
     assert lines(tenant.get("/search?q=43.33")) == []
     shown = read(tenant, "/transaction", id="shared")
-    assert "bankctl reverse 'shared#1'" in shown
-    assert "fee" not in shown
+    form = read(tenant, "/refund", id="shared")
+    assert ("An amount" in form, "All that is left" in form) == (True, False)
+    assert "fee" not in shown + form
 
 
 def test_tenant_sees_only_its_classes_of_the_chart(bank_url, tenant):
@@ -392,7 +393,7 @@ def test_chart_of_a_month_has_the_balance_of_each_day(web, monkeypatch):
     async def with_a_past(self, name, until=None, **options):
         if until is None:
             return await list_transfers(self, name, **options)
-        earlier = [row for row in rows if row.time.date() < until][:1]
+        earlier = [row for row in rows if row.time < until][:1]
         return TransfersPage(tuple(earlier), "", 1, 0, earlier[0].balance if earlier else 900)
 
     monkeypatch.setattr(BankClient, "get_account", opened_a_week_ago)

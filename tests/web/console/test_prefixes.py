@@ -138,7 +138,7 @@ def test_a_tenant_gets_the_holds_of_all_its_prefixes(tenant):
 @pytest.mark.processes
 def test_no_menu_item_or_statement_leads_a_tenant_to_a_dead_end(tenant):
     menu = [address for address, text in links(tenant.get("/")) if text.startswith("<svg")]
-    assert len(menu) == 8
+    assert len(menu) == 9
     for address in ("/holds", "/statement?id=a:ann&from=2020-01-01&to=2200-01-01"):
         page = tenant.get(address)  # Its links include the menu.
         onward = [link for link, _ in links(page) if "to=2019" not in link]  # The account did not exist then.
