@@ -143,7 +143,7 @@ class Wording:
             beyond = self.money(done, done.beyond)
             return f"{source} had {available} available for the {beyond} beyond the hold{self.overdraft(done)}"
         if done.reason is Reason.INSUFFICIENT_FUNDS:
-            return f"{source} had {available}{self._beside_balance(done, known.funds)}{self.overdraft(done)}"
+            return f"{source} had {available}{self._explain_available(done, known.funds)}{self.overdraft(done)}"
         if done.reason is Reason.INVALID_REVERSAL and done.available:
             return f"{available} of {done.reverses} was left to reverse"
         causes: Mapping[Reason | None, str] = {
@@ -196,8 +196,8 @@ class Wording:
         """Return how much of its source's money was held when a row was refused for insufficient funds."""
         return f"{'' if done.available else 'at least '}{self.money(done, funds.held)}"
 
-    def _beside_balance(self, done: Transfer, funds: Funds | None) -> str:
-        """Return the words to append to "ann had 5.00", unless that amount is known to have been the balance."""
+    def _explain_available(self, done: Transfer, funds: Funds | None) -> str:
+        """Say after "ann had 5.00" how that amount follows from the balance, unless it was the balance."""
         if funds is None:
             return " available"
         balance, floor = self.money(done, funds.balance), self.money(done, funds.floor)

@@ -218,13 +218,16 @@ async def _selection(visit: Visit) -> tuple[Mapping[str, Sequence[str]] | None, 
     """Return the arguments `groups` and `group` for the client's `turnover`.
 
     `groups` maps names to account patterns, and `group` names the group whose accounts are listed. They follow from the
-    query parameters `class` and `below`:
+    query parameters `customer`, `class` and `below`:
 
-    - Without either, the result is `(None, None)`, which selects all accounts.
+    - Without any, the result is `(None, None)`, which selects all accounts.
+    - `customer` selects the account with this id, and those below it (see scopes.py).
     - The name UNMAPPED selects the group "", which has the accounts that match no pattern.
     - `class` with a class of the chart selects exactly that class.
     - Any other name, as in `below=Income`, selects the class with its subclasses, or the sections in `_SECTIONS`.
     """
+    if customer := visit.text("customer"):
+        return {customer: [customer, f"{customer}:*"]}, customer
     name = visit.text("class") or visit.text("below")
     if not name:
         return None, None

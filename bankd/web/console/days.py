@@ -10,7 +10,6 @@ import attrs
 
 from bankd.books.reading import PeriodOptions, period_before
 from bankd.client.toolkit.periods import next_month, period_of, time_zone
-from bankd.errors import NotAllowed
 from bankd.web.console.notation import moment_in_zone
 from bankd.web.console.page import HISTORY_S, Visit
 
@@ -101,7 +100,7 @@ async def as_of_text(visit: Visit, at_index: int | None) -> str:
     """Return the time that a report is as of: now, or that of the last payment up to its log index."""
     if at_index is None:
         return moment_in_zone(time_ns())
-    with suppress(NotAllowed):  # A tenant may not list the whole bank.
+    if not visit.readable:  # A tenant may not list the whole bank.
         page = await visit.bank.list_transfers(newest_first=True, until_index=at_index, limit=1, timeout_s=HISTORY_S)
         if page.transfers:
             return moment_in_zone(page.transfers[0].time_ns)

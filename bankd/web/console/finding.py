@@ -17,9 +17,9 @@ import anyio
 import attrs
 
 from bankd.client import Account, BankClient, Hold
-from bankd.client.toolkit.reads import NodeReads, PaymentReader
-from bankd.errors import InvalidArgument, NotAllowed
-from bankd.types import AtLeast, LogIndex
+from bankd.client.toolkit.reads import NodeReads, PaymentReader, selected_prefixes
+from bankd.errors import InvalidArgument
+from bankd.types import AtLeast, LogIndex, Stale
 
 ROWS: Final = 25  # on one page
 SCAN_BATCH_ROWS: Final = 1000  # rows per call when the console itself filters them; a node returns no more
@@ -65,6 +65,11 @@ def truncate_page[T](
     if len(rows) > count:
         next_after = key(rows[count - 1])
     return rows[:count], next_after
+
+
+async def read_prefixes(bank: BankClient) -> tuple[str, ...]:
+    """Return the prefixes of the accounts that a tenant may read, or () for all accounts. Any node knows them."""
+    return await NodeReads(bank, Stale(), lambda: None).read_prefixes()
 
 
 async def find_accounts(
@@ -139,6 +144,7 @@ async def _look_up_below_prefixes(
     # Digits sort before the colon, so `ann1`, `ann2` and so on could fill the page before `ann:paid`. That is why the
     # name is also looked up with a colon appended.
     spellings = {name, f"{name}:", name.lower(), f"{name.lower()}:"}
+    readable = await read_prefixes(bank)
 
     async def read(after: str, count: int) -> tuple[Sequence[Account], str]:
         page = await bank.list_accounts(page_token=after, limit=ROWS)
@@ -150,7 +156,9 @@ async def _look_up_below_prefixes(
         if not after:
             prefixes.add("")  # An id may begin with the name.
         for prefix, spelling in product(prefixes, spellings):
-            with suppress(ValueError, InvalidArgument, NotAllowed):  # too long for an id, or not the tenant's
+            if not selected_prefixes(prefix + spelling, readable):
+                continue
+            with suppress(ValueError, InvalidArgument):  # too long for an id
                 listed = await bank.list_accounts(prefix=prefix + spelling, limit=count)
                 rows.update((one.account, one) for one in listed.accounts if keep(one))
         if not page.more:

@@ -5,6 +5,7 @@ streamed to the browser while the data is still being read.
 """
 
 from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
 from typing import Final
 
 import anyio
@@ -17,7 +18,7 @@ from starlette.types import Receive, Scope, Send
 
 from bankd.books import Chart
 from bankd.client import Account, BankClient
-from bankd.client.toolkit.reads import NodeReads
+from bankd.client.toolkit.reads import NodeReads, selected_prefixes
 from bankd.client.toolkit.tokens import Token
 from bankd.errors import BankError, Code, Refusal
 from bankd.types import Currency, Stale
@@ -57,6 +58,13 @@ class Visit:
     chart: Chart | None  # the chart of accounts, if the server has one
     readable: tuple[str, ...] = ()  # the prefixes of the accounts that a tenant may read; () for all accounts
     account: Account | None = None  # only for a page with `is_of_account`
+
+    def may_read(self, account: str) -> bool:
+        """Ask this or `may_list` before a read that may be denied, because a node logs each denial."""
+        return account.startswith(self.readable or "")
+
+    def may_list(self, prefix: str) -> bool:
+        return bool(selected_prefixes(prefix, self.readable))
 
     def text(self, name: str) -> str:
         return self.query.get(name, "")
@@ -99,7 +107,7 @@ class Page:
         scope = request.scope
         has_sent_top = False
         token = request.app.state.sessions.token_of(request)
-        top = _top(request, self.title, self.menu or self.title, token)
+        top = partial(_top, request, self.title, self.menu or self.title, token)
 
         async def send_working_notice() -> None:
             nonlocal has_sent_top
@@ -107,7 +115,7 @@ class Page:
             with anyio.CancelScope(shield=True):
                 has_sent_top = True
                 await send({"type": "http.response.start", "status": 200, "headers": _STREAMING_HEADERS})
-                note = top + render("working.html", request)
+                note = top() + render("working.html", request)
                 await send({"type": "http.response.body", "body": note.encode(), "more_body": True})
 
         async with while_connected(receive), anyio.create_task_group() as tasks:
@@ -124,7 +132,7 @@ class Page:
         elif status == 401:
             await sign_in_form(request)(scope, receive, send)
         else:
-            await HTMLResponse(top + html, status)(scope, receive, send)
+            await HTMLResponse(top(has_failed=status != 200) + html, status)(scope, receive, send)
 
     async def _answer(self, request: Request, token: Token) -> tuple[int, str] | Response:
         """Return a download or a redirect, or else the HTTP status and the HTML that follows top.html."""
@@ -165,9 +173,11 @@ class Page:
         return status, _failure(request, status, message, self.title, "" if lacks_account else self.form)
 
 
-def _top(request: Request, title: str, menu: str, token: Token) -> str:
+def _top(request: Request, title: str, menu: str, token: Token, *, has_failed: bool = False) -> str:
     person = request.scope.get(PERSON_KEY)
-    return render("top.html", request, title=title, menu=menu, is_signed_in=bool(token), person=person)
+    return render(
+        "top.html", request, title=title, menu=menu, is_signed_in=bool(token), person=person, has_failed=has_failed
+    )
 
 
 def _failure(request: Request, status: int, message: str, title: str, form: str) -> str:

@@ -36,7 +36,7 @@ class Scope:
 async def find_scope(visit: Visit, text: str) -> Scope:
     """Return the customer that `text` names. If there is none, or the query has `plain`, it is a plain prefix."""
     name = text.removesuffix(":")
-    if name and not visit.text("plain"):
+    if name and not visit.text("plain") and visit.may_list(f"{name}:"):
         first = (await visit.bank.list_accounts(prefix=name, limit=1)).accounts
         with suppress(InvalidArgument):  # The longest ids have no room for a colon.
             below = (await visit.bank.list_accounts(prefix=f"{name}:", limit=1)).accounts

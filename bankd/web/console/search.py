@@ -211,7 +211,7 @@ class _Results:
         if exact.rows or not inexact.timed_out:
             prefixes = [owner for owner in _owners(exact, name) if owner.endswith(":")]
             self.sections.append(Section("Accounts with this name", "accounts", {"name": f"{name}:"}, exact, prefixes))
-        with suppress(ValueError, InvalidArgument, NotAllowed):  # an invalid prefix, or one that is denied
+        with suppress(ValueError, InvalidArgument):  # an invalid prefix
             await self._search_accounts(
                 "that begin with this", {"prefix": name}, keep=lambda account: not has_name(account, f"{name}:")
             )
@@ -227,8 +227,8 @@ class _Results:
             return has_name(account, f"{name}:")
 
         leading: list[Account] = []
-        for prefix in (name, f"{name}:"):
-            with suppress(ValueError, InvalidArgument, NotAllowed):  # an invalid prefix, or one that is denied
+        for prefix in filter(self.visit.may_list, (name, f"{name}:")):
+            with suppress(ValueError, InvalidArgument):  # an invalid prefix
                 leading += (await find_accounts(self.visit.bank, prefix=prefix, limit=1, time_share=SHARE)).rows
         named = await find_named(self.visit.bank, name, is_whole, limit=limit, time_share=SHARE)
         by_id = {one.account: one for one in (*filter(is_whole, leading), *named.rows)}
@@ -372,6 +372,8 @@ class _Results:
         self, description: str, query: Mapping[str, str], keep: Callable[[Account], bool] | None = None
     ) -> None:
         prefix = query.get("prefix", "")
+        if not self.visit.may_list(prefix):
+            return
         labels = read_label(query.get("label", ""))
         found = await find_accounts(
             self.visit.bank, prefix=prefix, labels=labels, keep=keep, limit=PREVIEW_ROWS, time_share=SHARE

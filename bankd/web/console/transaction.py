@@ -17,7 +17,7 @@ from bankd.client.rules.rows import transaction_id
 from bankd.client.rules.totals import add_up, has_moved, is_refundable
 from bankd.client.toolkit.causes import NOTHING_KNOWN
 from bankd.client.toolkit.past import read_background, read_balance_after
-from bankd.errors import AccountNotFound, BankError, NotAllowed
+from bankd.errors import AccountNotFound, BankError
 from bankd.types import NO_FLOOR, LegKind
 from bankd.web.console.actions.flow import done_values, is_offered
 from bankd.web.console.actions.refund import Refund
@@ -48,7 +48,7 @@ async def transaction(visit: Visit) -> Values:
     hold_ids = dict.fromkeys(leg.tx_id if leg.tx_id in payment.holds else leg.hold for leg in legs)
     holds = [payment.holds.get(hold_id) or await bank.get_hold(hold_id) for hold_id in hold_ids if hold_id]
     follow_ups, has_more = await _follow_ups(bank, payment)
-    refusals_page = await _refused_follow_ups(bank, payment, start=visit.text("refusals"))
+    refusals_page = await _refused_follow_ups(visit, payment, start=visit.text("refusals"))
     refused_follow_ups = [*map(_with_all_legs, refusals_page.rows)]
     chains = chains_of(recorded.legs)  # A chain is a run of legs that pay one amount together.
     if refused_leg is not None and refused_leg.tx_id in chains and chains[refused_leg.tx_id].is_waterfall:
@@ -66,7 +66,7 @@ async def transaction(visit: Visit) -> Values:
         "next": offset + LEGS_PER_PAGE if recorded.legs[offset + LEGS_PER_PAGE :] else None,
         "total": total,
         "notes": heading_notes,
-        "balances": await _balances_after(bank, legs),
+        "balances": await _balances_after(visit, legs),
         "originals": await _originals(bank, legs),
         "chains": chains,
         "flow": flow(recorded.legs),
@@ -79,7 +79,7 @@ async def transaction(visit: Visit) -> Values:
         **await done_values(visit, lambda leg: (leg.reverses or leg.hold) in own_ids),
         "refundable": await _refundable_ids(visit, payment, [*filter(None, holds)]),
         "releasable": [hold.id for hold in holds if hold and await is_offered(visit, Release(hold))],
-        "accounts": await _readable_accounts(bank, [leg.source for leg in legs if leg.source and not leg.target]),
+        "accounts": await _readable_accounts(visit, [leg.source for leg in legs if leg.source and not leg.target]),
     }
 
 
@@ -110,7 +110,8 @@ def _heading(payment: Payment) -> tuple[str, list[str]]:
     if not captures or payment.moved or payment.state is PaymentState.HELD:
         return total, notes(payment)
     captured = total_text(add_up(captures))
-    return captured, [f"{total} was held", *notes(payment)]
+    held = [] if total == captured else [f"{total} was held"]
+    return captured, [*held, *(note for note in notes(payment) if note != f"{captured} captured")]
 
 
 def _captured_and_refunded(hold: Hold) -> tuple[int, int]:
@@ -126,16 +127,15 @@ class _BalanceAfter:
     balance: int | None  # None if it could not be read in time
 
 
-async def _balances_after(bank: BankClient, legs: Sequence[Transfer]) -> list[_BalanceAfter]:
+async def _balances_after(visit: Visit, legs: Sequence[Transfer]) -> list[_BalanceAfter]:
     """Return the balance after the transaction of each account that these legs changed, if the caller may read it."""
     deadline = anyio.current_time() + LOOK_S
     leg_by_account = {name: leg for leg in filter(has_moved, legs) for name in (leg.source, leg.target)}
     balances = []
-    for name, leg in leg_by_account.items():
+    for name in filter(visit.may_read, leg_by_account):
+        leg = leg_by_account[name]
         try:
-            balance = await read_balance_after(bank, name, leg, lambda: max(deadline - anyio.current_time(), 0.1))
-        except NotAllowed:
-            continue
+            balance = await read_balance_after(visit.bank, name, leg, lambda: max(deadline - anyio.current_time(), 0.1))
         except BankError:
             balance = None
         balances.append(_BalanceAfter(name, leg.currency, leg.exponent, balance))
@@ -177,7 +177,7 @@ async def _refund_ids(bank: BankClient, leg: Transfer) -> Sequence[str]:
     return () if found is None else found.reversals
 
 
-async def _refused_follow_ups(bank: BankClient, payment: Payment, start: str) -> Found[Payment]:
+async def _refused_follow_ups(visit: Visit, payment: Payment, start: str) -> Found[Payment]:
     """Find the refused follow-ups. This takes a search, because the ledger links only those that took effect.
 
     A refund or a capture involves the same accounts as the original leg. So if all legs share an account, only that
@@ -189,7 +189,7 @@ async def _refused_follow_ups(bank: BankClient, payment: Payment, start: str) ->
     shared = [
         name for name in (first.source, first.target) if all(name in (leg.source, leg.target) for leg in payment.legs)
     ]
-    readable = await _readable_accounts(bank, shared)
+    readable = await _readable_accounts(visit, shared)
     # Prefer an account with a floor. External accounts have none, and tend to have many more rows to search.
     account = min(readable, key=lambda name: readable[name].floor == NO_FLOOR, default=None)
     ids = {row.tx_id for row in (*payment.legs, *captures_of(payment.holds))}
@@ -199,7 +199,7 @@ async def _refused_follow_ups(bank: BankClient, payment: Payment, start: str) ->
         where=lambda later: any((leg.reverses or leg.hold or leg.named_hold) in ids for leg in later.transaction.legs),
         newest_first=False,
     )
-    return await find_payments(bank, wanted, start, account=account)
+    return await find_payments(visit.bank, wanted, start, account=account)
 
 
 async def _refundable_ids(visit: Visit, payment: Payment, holds: Sequence[Hold]) -> list[str]:
@@ -212,10 +212,10 @@ async def _refundable_ids(visit: Visit, payment: Payment, holds: Sequence[Hold])
     return [one.tx_id for one in (payment.transaction, *later) if one and await is_offered(visit, Refund(one))]
 
 
-async def _readable_accounts(bank: BankClient, names: Iterable[str]) -> dict[str, Account]:
+async def _readable_accounts(visit: Visit, names: Iterable[str]) -> dict[str, Account]:
     """Return those of these accounts that exist, and that the caller may see."""
     found = {}
-    for name in dict.fromkeys(names):
-        with suppress(AccountNotFound, NotAllowed):
-            found[name] = await bank.get_account(name)
+    for name in filter(visit.may_read, dict.fromkeys(names)):
+        with suppress(AccountNotFound):
+            found[name] = await visit.bank.get_account(name)
     return found

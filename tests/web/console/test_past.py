@@ -5,6 +5,10 @@ from datetime import UTC, datetime
 import pytest
 
 from bankd.client import NEVER, SyncBankClient, TransferRequest, legs
+from bankd.client.history_operations import HistoryOperations
+from bankd.client.toolkit.blocking import run_blocking
+from bankd.client.toolkit.past import read_background
+from bankd.core.ledger.reads import plan
 from bankd.embedded import open_bank
 from tests.ages import AGES, aged
 from tests.web.conftest import TOKENS
@@ -80,6 +84,56 @@ def test_refusal_names_a_floor_and_a_hold_together(bank, page):
     bank.hold(eli, shop, 30_00)
     words = "had 30.00 EUR available: its balance was 10.00 EUR, with a floor of −50.00 EUR, and 30.00 EUR was held."
     assert words in page(bank.try_transfer(eli, shop, 40_00).tx_id)
+
+
+def background(bank, refused):
+    return run_blocking(read_background(bank, refused, lambda: 60))
+
+
+def test_refusal_invents_no_hold_if_something_else_limited_the_source(bank, page):
+    ole, shop = accounts(bank, "ole", 10_00)
+    capped = bank.try_submit([legs.transfer(ole, shop, 5_00, at_most=2_00)])
+    assert (capped.legs[0].available, background(bank, capped.legs[0]).funds) == (2_00, None)
+    bank.create_account("shut", floor=-50_00)
+    bank.update_account("shut", state="closed")
+    refused = bank.try_submit(legs.waterfall("shut", [shop, ole], 5_00))
+    assert "because shut had 0.00 EUR available." in page(refused.tx_id)
+
+
+@pytest.mark.parametrize(
+    ("steps", "floor"),
+    [
+        ("floor busy refusal label", -5),
+        ("busy floor refusal floor", -5),
+        ("busy floor refusal label", -5),
+        ("floor refusal floor busy", -5),
+        ("floor refusal busy label", -5),
+        ("floor busy refusal floor", None),
+        ("floor busy refusal busy label", None),
+    ],
+)
+def test_refusal_of_a_busy_account_is_explained_from_a_few_pages_or_claims_no_floor(monkeypatch, steps, floor):
+    pages, list_transfers = [], HistoryOperations.list_transfers
+
+    async def recording(*arguments, **conditions):
+        pages.append(await list_transfers(*arguments, **conditions))
+        return pages[-1]
+
+    monkeypatch.setattr(plan, "SELECTED_ROWS_MAX", 10)
+    monkeypatch.setattr(HistoryOperations, "list_transfers", recording)
+    with open_bank(":memory:") as bank:
+        ann, shop = accounts(bank, "ann", 100)
+        bank.create_account("pool", initial_balance=1000)
+        actions = {
+            "busy": lambda: bank.transfer_many([TransferRequest("pool", ann, 1) for _ in range(100)]),
+            "floor": lambda: bank.update_account(ann, floor=bank.get_account(ann).floor - 5),
+            "label": lambda: bank.update_account(ann, labels={"tier": "gold"}),
+            "refusal": lambda: bank.try_transfer(ann, shop, 999),
+        }
+        results = {step: actions[step]() for step in steps.split()}
+        funds = background(bank, results["refusal"]).funds
+    assert (funds and funds.floor) == floor
+    assert len(pages) <= 4
 
 
 def test_refusal_after_earlier_legs_claims_no_balance(bank, page):
@@ -158,11 +212,17 @@ def test_heading_of_an_ended_hold_is_what_was_captured(bank, page):
     bank.capture("stay", 25_00, final=False, tx_id="night")
     assert "Hold stay 35.00 EUR Held 25.00 EUR captured" in page("stay")
     bank.release("stay")
-    assert "Hold stay 25.00 EUR Captured 60.00 EUR was held" in page("stay")
+    assert "Hold stay 25.00 EUR Captured 60.00 EUR was held What" in page("stay")
     bank.reverse("night", amount=5_00)
-    assert "25.00 EUR Partly refunded 60.00 EUR was held · 25.00 EUR captured · 5.00 EUR refunded" in page("stay")
+    assert "25.00 EUR Partly refunded 60.00 EUR was held · 5.00 EUR refunded" in page("stay")
     bank.reverse("night")
     assert "Hold stay 25.00 EUR Refunded 60.00 EUR was held" in page("stay")
+
+
+def test_heading_of_a_hold_that_was_captured_in_full_has_its_amount_once(bank, page):
+    hold = bank.hold(*accounts(bank, "kai", 30_00), 30_00)
+    bank.capture(hold)
+    assert "30.00 EUR Captured What" in page(hold.tx_id)
 
 
 def test_leg_of_a_reservation_shows_what_was_refunded(bank, page):

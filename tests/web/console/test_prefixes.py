@@ -7,8 +7,11 @@ import pytest
 
 from bankd import NO_FLOOR, SyncBankClient, legs, open_bank
 from bankd.books import Chart
+from bankd.client.drivers.aio_driver import AioDriver
+from bankd.errors import NotAllowed
 from bankd.server.auth.callers import TOKEN_BYTES, hash_token, make_token
 from bankd.web.console import finding, prefix
+from bankd.wire.methods import Method
 from tests.web.conftest import TOKENS, secured_node
 from tests.web.console.browsing import console, follow, lines, links, read, sign_in, text_of
 from tests.web.everyone import READERS
@@ -53,6 +56,21 @@ def test_the_totals_of_a_customer_include_the_account_without_a_suffix(web, name
     assert "miab" not in text_of(page)
     assert lines(page) == [("moved", "Paid −2.00 33.40"), ("moved", "Paid +2.00")]
     assert re.findall(r"Opening balance (\S+)", text_of(page)) == ["+35.40", "+5.00"]
+
+
+def test_the_links_of_a_customer_lead_to_the_same_accounts(web):
+    page = web.get("/prefix?id=wallet:mia:")
+    turnover = follow(web, page, "Trial balance")
+    assert re.search(r"Total of 2 accounts( \S+){4} 40.40 ", text_of(turnover))
+    assert 'name="customer" value="wallet:mia"' in turnover.text  # Another period has the same accounts.
+    for listed in (text_of(turnover), text_of(follow(web, page, "Filter")), follow(web, turnover, "Download CSV").text):
+        assert set(re.findall(r"wallet:mia[:\w]*", listed)) == {"wallet:mia", "wallet:mia:promo"}
+
+
+@pytest.mark.parametrize("address", ["/accounts?prefix=dee", "/search?q=dee"])
+def test_the_totals_of_a_plain_prefix_cover_all_listed_accounts(web, address):
+    totals = follow(web, web.get(address), "Totals and payments of <bdi>dee</bdi>…")
+    assert "Balance 3.00" in text_of(totals)
 
 
 def test_a_longer_name_is_added_only_on_request(web):
@@ -111,9 +129,9 @@ def test_open_holds_list_each_hold_of_a_customer_once(web, monkeypatch, is_large
 
 @pytest.fixture(scope="module")
 def tenant(tmp_path_factory):
-    """The tenant reads two prefixes, and uses USD and CHF. Only others use the default currency and JPY."""
+    """The tenant reads three prefixes, and uses USD and CHF. Only others use the default currency and JPY."""
     token = make_token(bytes([99]) * TOKEN_BYTES)
-    caller = f'[two]\nrole = "reader"\nread_prefixes = ["a:", "b:"]\ntoken = "{hash_token(token)}"\n'
+    caller = f'[two]\nrole = "reader"\nread_prefixes = ["a:", "b:", "acme:"]\ntoken = "{hash_token(token)}"\n'
     with secured_node(tmp_path_factory.mktemp("tenant"), caller) as url:
         with SyncBankClient.from_url(url, token=TOKENS["admin"]) as bank:
             bank.add_currency("EUR", exponent=2, default=True)
@@ -125,6 +143,9 @@ def tenant(tmp_path_factory):
             bank.transfer("a:ann", "b:shop", 5_00, currency="USD")
             for route in ("a:ann b:shop", "a:ann other", "cards b:shop", "cards other"):
                 bank.hold(*route.split(), 1_00, currency="USD", tx_id=route)
+            bank.transfer("a:ann", "other", 1_00, currency="USD", tx_id="out")
+            bank.update_account("other", state="frozen")
+            bank.try_transfer("a:ann", "other", 1_00, currency="USD", tx_id="frozen")
         with console(url, chart=Chart({"Liabilities:Wallets": ["a:*"], "Income:Sales": ["b:*"]})) as web:
             assert sign_in(web, token).status_code == 303
             yield web
@@ -145,6 +166,35 @@ def test_no_menu_item_or_statement_leads_a_tenant_to_a_dead_end(tenant):
         assert [link for link in onward if tenant.get(link).status_code != 200] == []
     assert "transfer from cards" in text_of(page)
     assert "b:shop" in [text for _, text in links(page)]
+
+
+@pytest.mark.processes
+def test_no_page_of_a_tenant_makes_a_call_that_the_node_denies_and_logs(tenant, monkeypatch):
+    denials, run = [], AioDriver.run
+
+    async def recording(driver, call, timeout_s):
+        try:
+            return await run(driver, call, timeout_s)
+        except NotAllowed as error:
+            if call.method != Method.DRY_RUN:  # A dry run asks what the caller may do, and is not logged.
+                denials.append(str(error))
+            raise
+
+    monkeypatch.setattr(AioDriver, "run", recording)
+    waiting, seen = ["/", "/prefix?id=ac", "/search?q=ann", "/search?q=ann 1.00", "/search?q=two words"], set()
+    while waiting:
+        address = waiting.pop()
+        # There is no end of periods to link to, so they count as one page.
+        if (key := re.sub(r"(from|to|then)=[^&]*", "", address)) not in seen:
+            seen.add(key)
+            page = tenant.get(address)
+            assert (page.status_code == 403, denials) == (False, []), address
+            waiting += [link for link, _ in links(page)]
+    assert {"/transaction?id=out", "/transaction?id=frozen"} <= seen
+    monkeypatch.setattr(finding, "SEARCH_S", 0)  # As in a large bank, a name is now looked up below each prefix.
+    monkeypatch.setattr(finding, "SCAN_BATCH_ROWS", 1)
+    read(tenant, "/search", q="shop")
+    assert denials == []
 
 
 @pytest.mark.processes
