@@ -7,8 +7,6 @@ this coroutine (operations.py).
 from datetime import UTC, date, tzinfo
 from typing import Literal, Protocol
 
-import attrs
-
 from bankd.client.core import calls
 from bankd.client.core.arguments import read_mode
 from bankd.client.operations import Client, run
@@ -76,13 +74,4 @@ class StatementOperations(Client, Protocol):
         mode = read_mode(read, at_least=None, default=LINEARIZABLE)
         current_account = await run(self, calls.get_account(account, mode), timeout_s)
         reader = StatementReader(self, current_account, period, mode, lambda: timeout_s, lines_max)
-        if not is_by_time:
-            return await reader.by_value_date(at_index)
-        # The reader returns one partial statement for each page of the history. Join them.
-        first = await reader.first_page()
-        lines = list(first.lines)
-        last = first
-        while (page := await reader.next_page()) is not None:
-            lines += page.lines
-            last = page
-        return attrs.evolve(first, lines=tuple(lines), closing_balance=last.closing_balance)
+        return await (reader.by_time() if is_by_time else reader.by_value_date(at_index))

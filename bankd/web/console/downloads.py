@@ -9,15 +9,31 @@ from typing import Final
 import anyio.to_thread
 from starlette.responses import Response
 
-from bankd.base.text.currency_signs import is_known_sign
+from bankd.base.text.currency_signs import SIGNS
 from bankd.base.text.spreadsheet import exactly_for_spreadsheet
 
 LINES_MAX: Final = 50_000  # A report is kept in memory. `bankctl` prints one of any length.
 
-# The digits and the punctuation of a number, a date or a time. That includes an E or a T between two numbers.
-_NUMERIC: Final = re.compile(r"(?<=\d)[.,]?\s*[et](?=[\s+-]*\d)|[\d\s.,:/()%'+-]", re.IGNORECASE)
-_DATE_WORD: Final = re.compile(
-    r"[ap]m|(?:jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec|mon|tue|wed|thu|fri|sat|sun)[a-z]{0,6}", re.IGNORECASE
+# The parts of what LibreOffice converts. It reads the currency sign of the user's locale, which we do not know. A sign
+# such as R counts only beside a space, because R-1042 and RM44 are more likely ids than rand and ringgit.
+_LETTERS: Final = "|".join(filter(str.isalpha, SIGNS))
+_SYMBOL: Final = "|".join(["CHF", *(re.escape(sign) for sign in SIGNS if not (sign.isascii() and sign.isalpha()))])
+_NUMBER: Final = r"(?:\d+(?:[.,']\d{3})*(?:[.,]\d*)?|[.,]\d+)(?:[eE][+-]?\d+)?"
+_PADDING: Final = r"[\s()+-]*+"
+_AMOUNT: Final = re.compile(
+    rf"{_PADDING}(?:{_SYMBOL}|(?:{_LETTERS})\.?\s)?{_PADDING}{_NUMBER}"
+    rf"(?:\s+(?:{_LETTERS})\.?|{_PADDING}(?:{_SYMBOL}|%))?{_PADDING}"
+)
+_MONTH: Final = (
+    r"(?:(?:jan|febr?)(?:uary)?|mar(?:ch)?|apr(?:il)?|may|june?|july?|aug(?:ust)?|(?:sept?|oct|nov|dec)(?:[eo]m?ber)?)"
+)
+_WEEKDAY: Final = r"(?:(?:mon|tues?|wed(?:nes)?|thu(?:rs)?|fri|sat(?:ur)?|sun)(?:day)?\.?)"
+_DATE: Final = (
+    rf"(?:\d{{1,4}}[-/.]\d\d?[-/.]\d{{1,4}}|\d\d?[-/]\d\d?|(?:\d\d?[-. ]*)?{_MONTH}[-., ]*\d{{1,4}}(?:,? \d{{4}})?)"
+)
+_TIME: Final = r"(?:\d+(?::\d\d?){1,2}(?:[.,]\d+)?(?: ?[ap]m)?|\d\d?[- ]?[ap]m)"
+_MOMENT: Final = re.compile(
+    rf"(?:{_WEEKDAY},? ?)?{_DATE}(?:[-, ]*{_WEEKDAY}|[ t]{_TIME})?|{_TIME}|true|false", re.IGNORECASE
 )
 
 
@@ -29,11 +45,8 @@ def text_cell(text: str) -> str:
     """
     if text.isdecimal() and text.isascii():  # A spreadsheet keeps most whole numbers as they are.
         return exactly_for_spreadsheet(text)
-    words = _NUMERIC.sub(" ", text).split()
-    is_value = any(map(str.isdecimal, text)) and all(
-        is_known_sign(word) or _DATE_WORD.fullmatch(word) for word in words
-    )
-    return f"'{text}" if is_value or text.strip().lower() in ("true", "false") else exactly_for_spreadsheet(text)
+    is_converted = _AMOUNT.fullmatch(text) or _MOMENT.fullmatch(text.strip())
+    return f"'{text}" if is_converted else exactly_for_spreadsheet(text)
 
 
 async def csv_file(name_parts: Iterable[object], records: Iterable[Sequence[object]]) -> Response:

@@ -9,9 +9,12 @@ from bankd.base.text.times import local_rfc3339
 from bankd.base.text.units import format_money
 from bankd.client import Statement
 from bankd.client.toolkit.answers import late_openings_warning
+from bankd.client.toolkit.periods import period_of, time_zone
+from bankd.client.toolkit.statement_reader import StatementReader, with_texts_of_holds
+from bankd.types import LINEARIZABLE
 from bankd.web.console.days import Days, as_of_text
 from bankd.web.console.downloads import LINES_MAX, csv_file, text_cell
-from bankd.web.console.page import Values, Visit
+from bankd.web.console.page import HISTORY_S, Values, Visit
 from bankd.web.places import STATEMENTS
 
 LINES: Final = 100  # on one page
@@ -21,7 +24,8 @@ async def statement(visit: Visit) -> Values:
     """Return the values for statement.html. Each page reads the whole statement, and shows LINES of its lines."""
     days = Days.of(visit)
     offset = visit.whole("page") or 0  # This query parameter counts lines, not pages.
-    report = await _read(visit, days)
+    report = await _read(visit, days, reads_holds=False)
+    shown = report.lines[offset : offset + LINES]
     return {
         "days": days,
         "moment": await as_of_text(visit, None if days.by == "time" else days.at_index),
@@ -29,25 +33,27 @@ async def statement(visit: Visit) -> Values:
         "warnings": [late_openings_warning(report.late_openings)],
         "paid": -sum(line.amount for line in report.lines if line.amount < 0),
         "received": sum(line.amount for line in report.lines if line.amount > 0),
-        "lines": report.lines[offset : offset + LINES],
+        "lines": await with_texts_of_holds(visit.bank, shown, report.index, lambda: HISTORY_S),
         "next": offset + LINES if report.lines[offset + LINES :] else None,
     }
 
 
 async def download(visit: Visit) -> Response:
     days = Days.of(visit)
-    report = await _read(visit, days)
+    report = await _read(visit, days, reads_holds=True)
     return await csv_file(("statement", report.account, report.currency, days.first, days.last), _records(report, days))
 
 
-async def _read(visit: Visit, days: Days) -> Statement:
+async def _read(visit: Visit, days: Days, *, reads_holds: bool) -> Statement:
     """Read the statement. STATEMENTS limits how many are read at once, because each is kept in memory."""
-    options = days.options
-    if days.by == "time":
-        # By record time, new rows only appear at the end, so the pages need not be pinned to a log index.
-        options["at_index"] = None
+    period = period_of(None, days.first, days.options["until"], time_zone(days.timezone), "a statement")
     async with STATEMENTS.take(visit.bank, wait=True):
-        return await visit.bank.statement(visit.id(), lines_max=LINES_MAX, **options)
+        account = await visit.bank.get_account(visit.id(), read=LINEARIZABLE)
+        reader = StatementReader(
+            visit.bank, account, period, LINEARIZABLE, lambda: HISTORY_S, LINES_MAX, reads_holds=reads_holds
+        )
+        # By record time, new rows only appear at the end, so the pages need not be pinned to a log index.
+        return await (reader.by_time() if days.by == "time" else reader.by_value_date(days.at_index))
 
 
 def _records(report: Statement, days: Days) -> Iterator[tuple[object, ...]]:

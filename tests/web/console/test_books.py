@@ -7,6 +7,8 @@ import warnings
 import pytest
 
 from bankd import NO_FLOOR, books, legs, open_bank
+from bankd.client.payments.row_cache import RowCache
+from bankd.web.console import statement
 from tests.bankctl.harness import bankctl
 from tests.web.console.browsing import console, follow, links, read, text_of
 from tests.web.everyone import READERS
@@ -58,8 +60,28 @@ def test_every_statement_shows_the_texts_of_a_captured_hold(web, folder):
         assert (line["memo"], line["reference"]) == ("Bakery Korn", "B-1")
 
 
+@pytest.mark.parametrize("by", ["time", "value-date"])
+def test_a_page_of_a_statement_reads_only_the_holds_of_its_lines(web, bank, monkeypatch, by):
+    bank.create_account(f"wallet:{by}", initial_balance=100)
+    for number in range(6):
+        bank.capture(bank.hold(f"wallet:{by}", "shop", 1, tx_id=f"{by}-{number}", memo=f"Cake {number}"))
+    asked, read_rows = [], RowCache.read_rows
+
+    async def recording(cache, ids):
+        asked.extend(ids := [*ids])
+        await read_rows(cache, ids)
+
+    monkeypatch.setattr(RowCache, "read_rows", recording)
+    monkeypatch.setattr(statement, "LINES", 2)
+    page = read(web, "/statement", id=f"wallet:{by}", by=by, page=2, **ALWAYS)
+    assert re.findall(r"Cake \d", page) == ["Cake 1", "Cake 2"]
+    assert sorted(asked) == [f"{by}-1", f"{by}-2"]
+
+
 CONVERTED = ["(5)", "50%", "$5", "2026-11-05T10:00:00", "5 €", "CHF 5", "5-", "5 ", "5 pm", "Thu 11/5/2026", " true"]
+CONVERTED += ["4000:1", "Nov 5, 2026 10:00 AM", "R$ 5", "5 kr"]
 KEPT = ["1042", "Rent 5", "INV-8", "t1", "7#2", "May", "50% off", "01a29594-2207-7dcf-953c-15a64d9fbe88"]
+KEPT += ["maria:1", "R-1042", "RM-44", "R1", "sat-1", "Monthly 11/2026", "2026-000123", "EUR-1", "5 EUR"]
 
 
 def test_a_download_marks_each_text_that_a_spreadsheet_would_convert(web, bank):
@@ -91,6 +113,13 @@ def test_the_menu_keeps_the_period_and_the_currency_among_the_books(web):
         assert text_of(page).count(name)
     assert menu_of(page)["Payments"] == "/payments"
     assert menu_of(web.get("/payments?from=2190-03-01"))["Trial balance"] == "/turnover"
+
+
+@pytest.mark.parametrize("address", ["/turnover?from=2190-03-01&to=2190-02-01", "/balance-sheet?currency=XXX"])
+def test_the_menu_of_an_error_does_not_keep_its_cause(web, address):
+    page = web.get(address)
+    assert page.status_code == 422
+    assert menu_of(page)["Income statement"] == "/income-statement"
 
 
 def test_a_page_past_the_end_of_a_statement_leads_back_to_its_lines(web):

@@ -18,6 +18,7 @@ from bankd import SyncBankClient
 from bankd.books import Chart
 from bankd.client import BankClient, PaymentsPage, Transfer, TransfersPage
 from bankd.client.payments.search import Search
+from bankd.client.toolkit.statement_reader import StatementReader
 from bankd.local import free_ports
 from bankd.types import TransferStatus
 from bankd.web import create_app, places
@@ -285,7 +286,7 @@ def test_statement_that_is_too_long_names_the_limit(web, monkeypatch):
 
 
 def test_statements_beyond_a_few_wait_for_their_turn(bank_url, monkeypatch):
-    make, steps = BankClient.statement, []
+    make, steps = StatementReader.by_value_date, []
 
     async def make_slowly(*arguments, **named):
         steps.append("begin")
@@ -294,7 +295,7 @@ def test_statements_beyond_a_few_wait_for_their_turn(bank_url, monkeypatch):
         steps.append("end")
         return made
 
-    monkeypatch.setattr(BankClient, "statement", make_slowly)
+    monkeypatch.setattr(StatementReader, "by_value_date", make_slowly)
     monkeypatch.setattr(places.STATEMENTS, "count", 2)
     with console(bank_url, "reader") as web, ThreadPoolExecutor() as threads:
         answers = threads.map(web.get, ["/statement?id=fees", "/statement.csv?id=fees"])
