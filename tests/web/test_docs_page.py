@@ -10,6 +10,7 @@ from urllib.request import urlopen
 import pytest
 from fastapi.testclient import TestClient
 
+from bankd import open_bank
 from bankd.local import free_ports
 from bankd.web import create_app
 from tests.requirements import needs
@@ -25,13 +26,15 @@ def page_of(server):
         return answer.read().decode()
 
 
-def run_examples(folder, bank, *flags):
-    """Serve the bank with the page's chart, and run each command. Return the page."""
+def run_examples(folder, bank):
+    """Serve the bank with the page's flags and chart, and run each command. Return the page."""
     needs("curl")
-    with serving(folder, bank, *flags) as server:
-        [chart] = re.findall(r'<pre id="chart">(.*?)</pre>', page_of(server), re.DOTALL)
+    with serving(folder, bank) as server:
+        page = page_of(server)
+    [chart] = re.findall(r'<pre id="chart">(.*?)</pre>', page, re.DOTALL)
+    [flags] = re.findall(r'<code id="flags">bankd web [A-Z]+ (.*?)</code>', page)
     (folder / "chart.toml").write_text(html.unescape(chart))
-    with serving(folder, bank, *flags, "--chart", folder / "chart.toml") as server:
+    with serving(folder, bank, *flags.replace("chart.toml", str(folder / "chart.toml")).split()) as server:
         page = page_of(server)
         blocks = [html.unescape(block) for block in re.findall(r"<pre>(.*?)</pre>", page, re.DOTALL)]
         assert len(blocks) == 2 * (len(OPERATIONS) + 1)  # with the refusal
@@ -48,8 +51,8 @@ def without_caller(fields):
 
 
 def test_the_examples_work_in_a_new_folder_without_a_token(tmp_path):
-    (tmp_path / "bank").mkdir()
-    assert "$TOKEN" not in run_examples(tmp_path, tmp_path / "bank", "--allow-writes")
+    open_bank(tmp_path / "bank").close()
+    assert "$TOKEN" not in run_examples(tmp_path, tmp_path / "bank")
 
 
 def test_the_examples_work_in_a_new_cluster_with_a_token_of_the_role_that_the_page_names(tmp_path):
