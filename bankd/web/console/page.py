@@ -21,7 +21,7 @@ from bankd.client import Account, BankClient
 from bankd.client.toolkit.reads import NodeReads, selected_prefixes
 from bankd.client.toolkit.tokens import Token
 from bankd.errors import BankError, Code, Refusal
-from bankd.types import Currency, Stale
+from bankd.types import AtLeast, Currency, LogIndex, ReadMode, Stale
 from bankd.web.clients import Lent, client_for
 from bankd.web.console.notation import ZONE
 from bankd.web.console.rendering import render
@@ -65,6 +65,11 @@ class Visit:
 
     def may_list(self, prefix: str) -> bool:
         return bool(selected_prefixes(prefix, self.readable))
+
+    @property
+    def without_quorum(self) -> ReadMode:
+        """The mode for a read that only asks what the caller may do, which any node knows."""
+        return Stale() if self.account is None else AtLeast(LogIndex(self.account.index))
 
     def text(self, name: str) -> str:
         return self.query.get(name, "")
@@ -165,8 +170,8 @@ class Page:
         visit = Visit(bank, lent.may_write, request.query_params, currencies=(), chart=request.app.state.chart)
         account = await bank.get_account(visit.id()) if self.is_of_account else None
         currencies = await bank.list_currencies(at_least=account.index if account else None)
-        readable = await NodeReads(bank, Stale(), lambda: None).read_prefixes()  # Any node knows them.
-        return attrs.evolve(visit, currencies=currencies, readable=readable, account=account)
+        visit = attrs.evolve(visit, currencies=currencies, account=account)
+        return attrs.evolve(visit, readable=await NodeReads(bank, visit.without_quorum, lambda: None).read_prefixes())
 
     def _failure(self, request: Request, status: int, message: str) -> tuple[int, str]:
         lacks_account = self.is_of_account and status in (403, 404)  # No filter can fix that.

@@ -5,6 +5,7 @@ import pytest
 from bankd import SyncBankClient
 from bankd.client.drivers.aio_driver import AioDriver
 from bankd.types import LINEARIZABLE, AtLeast
+from bankd.wire.methods import Method
 from bankd.wire.requests import decode_request
 from tests.web.conftest import TOKENS
 from tests.web.console.browsing import console, read
@@ -17,7 +18,8 @@ def record_read_modes(monkeypatch):
     modes, run = [], AioDriver.run
 
     async def recording(driver, call, timeout_s):
-        modes.append(decode_request(call.method, call.body).mode)
+        if call.method != Method.GET_NODE_STATUS:  # It reads no ledger, and a node answers it alone.
+            modes.append(decode_request(call.method, call.body).mode)
         return await run(driver, call, timeout_s)
 
     monkeypatch.setattr(AioDriver, "run", recording)

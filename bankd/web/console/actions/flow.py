@@ -28,7 +28,7 @@ from bankd.client.toolkit.causes import NOTHING_KNOWN
 from bankd.client.toolkit.past import read_background
 from bankd.client.toolkit.reads import changes_of
 from bankd.errors import IdConflict, NotAllowed
-from bankd.types import ID_BYTES_MAX, LEGS_MAX, MEMO_BYTES_MAX, Reason
+from bankd.types import ID_BYTES_MAX, LEGS_MAX, LINEARIZABLE, MEMO_BYTES_MAX, ReadMode, Reason
 from bankd.web.console import notation
 from bankd.web.console.page import LOOK_S, Values, Visit
 from bankd.web.console.rendering import link
@@ -89,7 +89,7 @@ async def is_offered(visit: Visit, action: Action) -> bool:
     tx_id = None
     for leg in action.samples:
         tx_id = tx_id or _id_of(action, await _id_prefix(visit), attempt=0)
-        if await _outcome_if_allowed(visit, TransactionRequest([leg], tx_id)) is not None:
+        if await _outcome_if_allowed(visit, TransactionRequest([leg], tx_id), visit.without_quorum) is not None:
             return True
     return False
 
@@ -185,7 +185,7 @@ async def _request_of(visit: Visit, action: Action, tx_id: str) -> TransactionRe
 
 async def _dry_run(visit: Visit, request: TransactionRequest) -> Transaction:
     """Return the outcome that the request would have. Raises Unfit unless it would succeed."""
-    if (outcome := await _outcome_if_allowed(visit, request)) is None:
+    if (outcome := await _outcome_if_allowed(visit, request, LINEARIZABLE)) is None:
         advice = "Leave out the legs that accounts of others would pay back, or ask" if request.legs[1:] else "Ask"
         raise Unfit(f"You may not send this. {advice} someone who has the permission.")
     if not outcome.ok:
@@ -193,9 +193,9 @@ async def _dry_run(visit: Visit, request: TransactionRequest) -> Transaction:
     return outcome
 
 
-async def _outcome_if_allowed(visit: Visit, request: TransactionRequest) -> Transaction | None:
+async def _outcome_if_allowed(visit: Visit, request: TransactionRequest, read: ReadMode) -> Transaction | None:
     try:
-        run = await visit.bank.dry_run([request])
+        run = await visit.bank.dry_run([request], read=read)
     except NotAllowed:  # A tenant gets this in place of `denied`.
         return None
     return None if run.denied or not visit.may_write else cast("Transaction", run.results[0])
