@@ -31,8 +31,11 @@ from collections.abc import Iterable, Sequence
 from itertools import chain
 from typing import Final
 
+import attrs
+
 from bankd.client.core.records import transaction_of
-from bankd.client.payments.late_captures import find_late_captures
+from bankd.client.hold_results import Hold
+from bankd.client.payments.late_captures import find_late_captures, find_late_captures_for_period
 from bankd.client.payments.links import LinkedTransaction, named_hold_ids, refunded_ids
 from bankd.client.payments.node_reads import NodeReads
 from bankd.client.payments.results import Payment
@@ -54,7 +57,8 @@ class PaymentReader(RowCache):
 
     Args:
       listed: rows that the caller has already.
-      with_originals: also read the payments that were refunded, whose texts their refunds inherit (steps 4 and 5).
+      with_originals: whether a refund inherits the texts of its original payment. If so, `read` fetches originals
+        (steps 4 and 5), and refunds are among the follow-ups.
       with_hold_headers: also read the headers of captured holds (step 6). Only a search needs them.
     """
 
@@ -69,7 +73,9 @@ class PaymentReader(RowCache):
         super().__init__(node, listed)
         self._with_originals = with_originals
         self._with_hold_headers = with_hold_headers
-        self._late_captures: dict[str, list[Transfer]] = {}  # by the id of each hold for which they were searched
+        # By the id of each hold for which they were searched, and then by their own id.
+        self._late_captures: dict[str, dict[str, Transfer]] = {}
+        self._attached: set[str] = set()  # the ids of the holds whose lines include their late captures
         self._linked: dict[tuple[str, bool], LinkedTransaction] = {}  # by transaction id and `is_original`
 
     # Reading
@@ -94,12 +100,17 @@ class PaymentReader(RowCache):
             await self.read_refunds(uncovered)
             await self._read_other_legs([refund for leg in in_doubt for refund in self.refunds_of(leg)])
 
-    async def read_with_follow_ups(self, rows: Sequence[Transfer], since_ns: int = 0) -> None:
-        """Read these rows as `read` does, and also their `follow_ups`. Those before `since_ns` may be left out."""
+    async def read_with_follow_ups(
+        self, rows: Sequence[Transfer], since_ns: int = 0, until_ns: int | None = None
+    ) -> None:
+        """Read these rows as `read` does, and also their `follow_ups`. Those outside the period may be left out."""
         await self.read(rows)
+        legs = self._rows_of_all(rows)
+        holds = [leg for leg in legs if self._may_have_late_captures(leg) and leg.tx_id not in self._late_captures]
         if self._with_originals:
-            since_ns = 0  # A refund after `since_ns` may belong to a late capture before it.
-        await self._read_late_captures(self._rows_of_all(rows), since_ns)
+            self._keep_late(holds, await find_late_captures_for_period(self._node, holds, since_ns, until_ns))
+        else:
+            self._keep_late(holds, await find_late_captures(self._node, holds, since_ns))
         captures = await self.read_captures(rows)
         if self._with_originals:
             refunded = [leg for leg in self._rows_of_all([*rows, *captures]) if leg.reversed]
@@ -111,6 +122,19 @@ class PaymentReader(RowCache):
         captures = [capture for row in one_per_transaction(rows) for capture in self._all_captures(row)]
         await self.read(captures)
         return captures
+
+    async def attach_late_captures(self, rows: Sequence[Transfer]) -> None:
+        """Make the lines of these rows show a hold as captured if it ended without a capture, but got a late one.
+
+        Call `read` first, and `read_captures` afterwards.
+        """
+        holds = [
+            self.rows[hold.id]
+            for hold in self.holds_placed_by(self._rows_of_all(rows)).values()
+            if hold.state is not HoldState.OPEN and not any(map(has_moved, hold.rows))
+        ]
+        self._keep_late(holds, await find_late_captures(self._node, holds, first_pages_only=True))
+        self._attached.update(hold.tx_id for hold in holds)
 
     async def _search_labelled(self, legs: Sequence[Transfer]) -> Sequence[Transfer]:
         """Fetch the refunds of these legs that have the label `bankd.refund`, by a search instead of a call per leg.
@@ -144,11 +168,11 @@ class PaymentReader(RowCache):
                 uncovered += account_legs
         return uncovered
 
-    async def _read_late_captures(self, legs: Sequence[Transfer], since_ns: int) -> None:
-        holds = [leg for leg in legs if self._may_have_late_captures(leg) and leg.tx_id not in self._late_captures]
-        self._late_captures.update({hold.tx_id: [] for hold in holds})
-        for capture in await find_late_captures(self._node, holds, since_ns):
-            self._late_captures[capture.named_hold].append(capture)
+    def _keep_late(self, holds: Sequence[Transfer], captures: Sequence[Transfer]) -> None:
+        for hold in holds:
+            self._late_captures.setdefault(hold.tx_id, {})
+        for capture in captures:
+            self._late_captures[capture.named_hold][capture.tx_id] = capture
 
     def _may_have_late_captures(self, leg: Transfer) -> bool:
         """Whether a leg placed a hold that may accept no more captures.
@@ -183,6 +207,7 @@ class PaymentReader(RowCache):
         if len(legs) == 1 and is_unrefunded_charge(legs[0]) and (party.account or len(linked.transaction.legs) == 1):
             return [fast_line(linked.transaction, legs[0], party, balance, linked.shown_texts(legs, party))]
         holds = self.holds_placed_by(legs if party.account else linked.transaction.legs)
+        holds |= {hold_id: self._with_late_captures(holds[hold_id]) for hold_id in holds if hold_id in self._attached}
         return make_lines(linked.transaction, holds, party, balance, linked.shown_texts, self._refunds_to_payers(row))
 
     def linked(self, row: Transfer, *, is_original: bool = False) -> LinkedTransaction:
@@ -231,10 +256,13 @@ class PaymentReader(RowCache):
             amounts.update(paid_to_payers(self._rows_of_all([refund])))
         return {leg.source: amounts[leg.source] for leg in in_doubt}
 
+    def _with_late_captures(self, hold: Hold) -> Hold:
+        return attrs.evolve(hold, rows=(*hold.rows, *self._known(self._late_captures[hold.id])))
+
     def _all_captures(self, row: Transfer) -> list[Transfer]:
         """Return the captures of the holds that a row's transaction placed, including the late ones."""
         legs = self._rows_of_all([row])
-        late = [capture for leg in legs for capture in self._late_captures.get(leg.tx_id, ())]
+        late = [capture for leg in legs for capture in self._late_captures.get(leg.tx_id, {}).values()]
         return [*captures_of(self.holds_placed_by(legs)), *late]
 
     def _unread_links(self, legs: Sequence[Transfer]) -> list[Ids]:

@@ -73,7 +73,6 @@ class RowSource:
     node: NodeReads
     selection: Selection
     cursor: Cursor
-    with_refunds: bool  # whether a refund matches through its original; false only for an undo
     is_done: bool = False
     index: int = 0  # Payments that were recorded after this log index are not listed.
     has_sent_hints: bool = False  # whether the request for the latest page had hints
@@ -154,8 +153,8 @@ class RowSource:
 
     async def _narrow_period(self, matches: Sequence[Transfer]) -> None:
         """Scan the account only from the first to the last of these matches, their captures and their refunds."""
-        reader = PaymentReader(self.node, matches, with_originals=self.with_refunds)
-        await reader.read_with_follow_ups(matches, self.selection.since_ns)
+        reader = PaymentReader(self.node, matches, with_originals=not self.selection.for_undo)
+        await reader.read_with_follow_ups(matches, self.selection.since_ns, self.selection.until_ns)
         # If nothing matches, [0] gives a period that has no rows.
         times_ns = [row.time_ns for row in reader.rows.values() if self.selection.is_in_period(row.time_ns)] or [0]
         self._pin_index(self.index)
@@ -202,12 +201,9 @@ class RowSource:
         cursor.rows_done = max(cursor.rows_done - len(page.transfers), 0)
         if cursor.token:
             self._skip_to_open_hold(page.transfers, len(relevant))
-        elif (
-            cursor.stage is Stage.BY_TEXT and self.selection.since_ns and (self.with_refunds or not texts.rarest.caller)
-        ):
-            # Next come the captures and refunds of earlier matches. An undo by caller has none, because it matches
-            # only rows in the period. If the text has no index, measure the period first, because even one page of
-            # earlier matches may make the node scan 100,000 rows.
+        elif cursor.stage is Stage.BY_TEXT and self.selection.may_match_through_earlier_rows:
+            # Next come the captures and refunds of earlier matches. If the text has no index, measure the period first,
+            # because even one page of earlier matches may make the node scan 100,000 rows.
             next_stage = Stage.MEASURE_EARLIER if texts.are_indexed else Stage.MEASURE_PERIOD
             self.cursor = Cursor(next_stage, until_index=self.index)
         else:
@@ -246,7 +242,7 @@ class RowSource:
         if cursor.stage is Stage.MEASURE_PERIOD:
             stage, other_stage, count = Stage.LINKS_IN_PERIOD, Stage.MEASURE_EARLIER, STEP_PERIOD_ROWS
         else:
-            stage = Stage.EARLIER_MATCHES if self.with_refunds else Stage.EARLIER_HOLDS
+            stage = Stage.EARLIER_HOLDS if self.selection.for_undo else Stage.EARLIER_MATCHES
             other_stage = Stage.MEASURE_PERIOD
             count = STEP_EARLIER_ROWS if cursor.rival_token else FIRST_STEP_EARLIER_ROWS
         page = await self._list(None, count, self._conditions(stage))
@@ -277,7 +273,7 @@ class RowSource:
         prefix = selection.prefix if stage is Stage.BY_LABELS_IN_PREFIX else ""
         conditions |= Conditions(prefix=prefix, amount_min=None, amount_max=None)
         if stage is Stage.LINKS_IN_PERIOD:
-            return conditions | Conditions(kinds=PAYMENT_KINDS if self.with_refunds else [LegKind.CAPTURE])
+            return conditions | Conditions(kinds=[LegKind.CAPTURE] if selection.for_undo else PAYMENT_KINDS)
         conditions |= selection.texts.rarest.conditions | Conditions(kinds=KINDS_WITH_TEXTS)
         if stage in (Stage.EARLIER_MATCHES, Stage.EARLIER_HOLDS):
             conditions |= Conditions(since=None, until=selection.since_ns)
@@ -294,7 +290,7 @@ class RowSource:
         """
         cursor, selection = self.cursor, self.selection
         # The node's filter may drop captured holds, which an undo needs.
-        needs_holds = self._open_holds is not None or not self.with_refunds
+        needs_holds = self._open_holds is not None or selection.for_undo
         is_mid_page = cursor.rows_done or cursor.lines_done
         if not self.is_scan or needs_holds or is_mid_page:
             return False

@@ -33,7 +33,6 @@ from bankd.client.rules.lines import (
     amounts_in,
     captures_of,
     holds_of,
-    whole_totals,
 )
 from bankd.client.rules.party import Party
 from bankd.client.rules.totals import figure
@@ -126,7 +125,9 @@ class Selection:
     leg_amount: int | None = None  # A single leg must have moved exactly this amount.
     newest_first: bool = True
     where: Callable[[Payment], bool] | None = attrs.field(default=None, repr=False)
-    for_console: bool = attrs.field(default=False, repr=False)  # see `Search`
+    # `Search` explains these two.
+    for_undo: bool = attrs.field(default=False, repr=False)
+    for_console: bool = attrs.field(default=False, repr=False)
 
     @classmethod
     def of(
@@ -141,13 +142,14 @@ class Selection:
         state = given.get("state")
         amount, leg_amount = given.get("amount"), given.get("leg_amount")
         amounts = amount if isinstance(amount, Collection) and not isinstance(amount, str | bytes) else [amount]
+        caller = text("caller", given.get("caller", ""))
+        caller_matches_earlier_holds = bool(caller) and not for_undo
         texts = Texts(
             reference=text("reference", given.get("reference", "")),
             labels=labels_of(packed_labels(given.get("labels"))),
             words=tuple(text("text", given.get("text", "")).split()),
-            caller=text("caller", given.get("caller", "")),
-            # Without a caller, the time only goes into the checksum of a page token.
-            caller_since_ns=since_ns if for_undo or not given.get("caller") else 0,
+            caller=caller,
+            caller_since_ns=0 if caller_matches_earlier_holds else since_ns,
         )
         selection = cls(
             texts,
@@ -160,6 +162,7 @@ class Selection:
             leg_amount=None if leg_amount is None else money("leg_amount", leg_amount),
             newest_first=flag("newest_first", given.get("newest_first", True)),
             where=given.get("where"),
+            for_undo=for_undo,
             for_console=for_console,
         )
         # The node gets only some of the conditions, so build a call with all of them, just to validate them. This also
@@ -184,9 +187,20 @@ class Selection:
         return self.state.split(",") if self.state else ()
 
     @property
+    def may_match_through_earlier_rows(self) -> bool:
+        """Whether a capture or a refund in the period may inherit the searched text from a row before the period."""
+        is_undo_by_caller = self.for_undo and bool(self.texts.rarest.caller)
+        return bool(self.since_ns) and not is_undo_by_caller
+
+    @property
     def finds_captured_holds(self) -> bool:
         """Whether a captured hold may be listed, because the period or the amounts can leave out its captures."""
-        return self.for_console and (self.until_ns is not None or self.amounts is not None)
+        return self.finds_reserved_amounts or (self.for_console and self.until_ns is not None)
+
+    @property
+    def finds_reserved_amounts(self) -> bool:
+        """Whether a captured hold may be listed for the amount that it reserved."""
+        return self.for_console and self.amounts is not None
 
     @property
     def _selects_captured_holds(self) -> bool:
@@ -196,10 +210,13 @@ class Selection:
     @property
     def kinds(self) -> Sequence[LegKind]:
         """The kinds of rows that lead to payments in the selected states."""
-        kinds = {kind for state in self.states for kind in KINDS_BY_STATE[state]}
+        kinds = {kind for state in self.states for kind in KINDS_BY_STATE[state]} or {*LISTED_KINDS}
         if self._selects_captured_holds:
             kinds.add(LegKind.HOLD)
-        return sorted(kinds) or LISTED_KINDS
+        # A node's prefilter keeps captured holds only for a query that lists extensions (core/ledger/reads/sieve.py).
+        if self.finds_reserved_amounts and LegKind.HOLD in kinds:
+            kinds.add(LegKind.EXTEND)
+        return sorted(kinds)
 
     @property
     def needs_transfers(self) -> bool:
@@ -232,7 +249,9 @@ class Selection:
 
     @property
     def only_refunded(self) -> bool:
-        """Whether only refunded or partly refunded payments are selected."""
+        """Whether only refunded or partly refunded payments are selected, as a hint for the node's prefilter."""
+        if self.finds_reserved_amounts:  # This hint drops captured holds.
+            return False
         return bool(self.states) and {*self.states} <= {PaymentState.REFUNDED, PaymentState.PARTLY_REFUNDED}
 
     def is_in_period(self, time_ns: int) -> bool:
@@ -256,11 +275,12 @@ class Selection:
             return False
         if not any(self._selects(leg, payment.state) for leg in legs):
             return False
-        if self.amounts is not None:
-            amounts = amounts_in(payment) | whole_totals(payment) if self.for_console else amounts_in(payment)
-            if not any(amount in self.amounts for _, amount in amounts):
-                return False
-        return self.where is None or self.where(payment)
+        return self.has_amount(payment) and (self.where is None or self.where(payment))
+
+    def has_amount(self, payment: Payment) -> bool:
+        if self.amounts is None:
+            return True
+        return any(amount in self.amounts for _, amount in amounts_in(payment, with_whole=self.for_console))
 
     def _has_state(self, payment: Payment) -> bool:
         if not self.states:

@@ -296,10 +296,11 @@ def _amount_function(holds: Mapping[str, Hold]) -> Callable[[Transfer], int]:
     return lambda leg: reserved.get(leg.tx_id, figure(leg))
 
 
-def amounts_in(payment: Payment) -> set[tuple[str, int]]:
+def amounts_in(payment: Payment, *, with_whole: bool = False) -> set[tuple[str, int]]:
     """Return every (currency code, amount) pair that a user might mean by the amount of this payment.
 
     These are the amount of each leg, the total, what each account paid or received, and the net amount of a prefix.
+    `with_whole` adds the totals of `whole_sums`.
     """
     amounts = {(leg.currency, figure(leg)) for leg in payment.legs} | {*payment.totals.items()}
     amounts.update((code, abs(amount)) for code, amount in payment.net_amounts.items() if amount)
@@ -307,14 +308,16 @@ def amounts_in(payment: Payment) -> set[tuple[str, int]]:
         changes = [abs(change) for account in of_currency.got if (change := of_currency.change(account))]
         figures = [of_currency.total, *of_currency.paid.values(), *of_currency.got.values(), *changes]
         amounts.update((of_currency.currency, amount) for amount in figures)
+    if with_whole:
+        amounts.update((whole.currency, whole.total) for whole in whole_sums(payment))
     return amounts
 
 
-def whole_totals(payment: Payment) -> set[tuple[str, int]]:
-    """Return the (currency code, total) pairs of the whole payment, of which a line may show only a part."""
+def whole_sums(payment: Payment) -> list[Sum]:
+    """Return the sums of the whole payment, of which a line may show only a part."""
     is_reserved = not payment.moved and any(map(is_reserving, payment.legs))
     sums = add_up(WHOLE_BANK.counted_legs(payment.transaction.legs))
-    return {(of_currency.currency, of_currency.total) for of_currency in sums if of_currency.is_reserved == is_reserved}
+    return [of_currency for of_currency in sums if of_currency.is_reserved == is_reserved]
 
 
 def captures_of(holds: Mapping[str, Hold]) -> list[Transfer]:

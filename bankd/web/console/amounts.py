@@ -14,7 +14,7 @@ import attrs
 from bankd.base.text.currency_signs import is_known_sign, is_sign_of, split_signs
 from bankd.base.text.money_text import SHOWN_CHARS_MAX, parse_money
 from bankd.client import Payment
-from bankd.client.rules.lines import amounts_in, whole_totals
+from bankd.client.rules.lines import amounts_in
 from bankd.types import Currency
 
 _QUOTES: Final = "\"'“”„‘’()"
@@ -65,7 +65,7 @@ class Amount:
         return sorted(set[int]().union(*self.meanings.values()))
 
     def is_in(self, payment: Payment) -> bool:
-        return self.is_among(amounts_in(payment) | whole_totals(payment))
+        return self.is_among(amounts_in(payment, with_whole=True))
 
     def is_among(self, amounts: Iterable[tuple[str, int]]) -> bool:
         """Whether it is one of these pairs of a currency's code and minor units."""

@@ -10,10 +10,11 @@ from itertools import pairwise
 import attrs
 
 from bankd.client import Account, Payment, PaymentState, Transfer
-from bankd.client.rules.lines import captures_of, charges_of, holds_of, refunded_of, state_of, sums_of
+from bankd.client.rules.lines import captures_of, charges_of, holds_of, refunded_of, state_of, sums_of, whole_sums
 from bankd.client.rules.party import WHOLE_BANK, Party
 from bankd.client.rules.totals import Sum, add_up, figure, has_moved
-from bankd.types import LegKind, Reason
+from bankd.types import Currency, LegKind, Reason
+from bankd.web.console.amounts import Amount
 from bankd.web.console.notation import money, places_by_currency
 
 
@@ -65,6 +66,21 @@ def _figure(payment: Payment, currency_sum: Sum, party: Party) -> Figure:
     )
 
 
+def hidden_wholes(payment: Payment, prefix: str, searched: str, currencies: Sequence[Currency]) -> list[Sum]:
+    """Return the sums of the whole payment that have the `searched` amount, if the line shows only a part of them."""
+    legs = WHOLE_BANK.counted_legs(payment.transaction.legs)
+    if not searched or Party(payment.account, prefix).legs_of(legs) == legs:
+        return []
+    try:
+        amount = Amount.read(searched, currencies)
+    except ValueError:  # A page without filters has not checked its query.
+        return []
+    for one in figures(payment, prefix):
+        if amount.is_among((one.currency, shown) for shown in (abs(one.amount), one.got, one.paid, one.within)):
+            return []
+    return [whole for whole in whole_sums(payment) if amount.is_among([(whole.currency, whole.total)])]
+
+
 def total_text(totals: Sequence[Sum]) -> str:
     is_mixed = len(totals) > 1
     return ", ".join(money(one, one.total) + (" on hold" if one.is_reserved and is_mixed else "") for one in totals)
@@ -100,7 +116,8 @@ def notes(payment: Payment, prefix: str = "") -> list[str]:
         for charged in charged_sums
         if refunded_by_currency[charged.currency]
     ]
-    if refunded and payment.state is not PaymentState.REFUNDED:
+    # The state "refunded" says that the line's amount went back, but that of a hold may be more than was captured.
+    if refunded and (captures or payment.state is not PaymentState.REFUNDED):
         texts.append(f"{', '.join(refunded)} refunded")
     return texts
 

@@ -19,7 +19,6 @@ from starlette.datastructures import QueryParams
 
 from bankd.base.text.currency_signs import is_known_sign, split_signs
 from bankd.client import Account, Payment, PaymentState
-from bankd.client.rules.party import WHOLE_BANK
 from bankd.errors import InvalidArgument, NotAllowed
 from bankd.types import OPENING_ACCOUNT
 from bankd.web.console import notation
@@ -29,7 +28,7 @@ from bankd.web.console.filters import read_filter, read_label, without_punctuati
 from bankd.web.console.finding import ROWS, Found, find_accounts, find_named, has_name, owner_of
 from bankd.web.console.lists import PREVIEW_ROWS
 from bankd.web.console.page import Values, Visit
-from bankd.web.console.payment import figures
+from bankd.web.console.payment import hidden_wholes
 from bankd.web.console.payment_list import find_payments
 
 SEARCH_CHARS_MAX: Final = 1000  # No id, reference or label is as long.
@@ -47,9 +46,8 @@ _OUTCOMES_BY_WORD: Final = {
     "refund": (PaymentState.REFUND,),
 }
 # Words that select nothing, as in `ann was charged 21.60`. A customer who was "charged" may have seen only a hold.
-_FILLER: Final = re.compile(
-    r"charged?|paid|payment|spent|debited|captured|twice|was|were|got|is|an?|the|at|by|for|from|of|on|to", re.IGNORECASE
-)
+_FILLER: Final = re.compile(r"charged?|paid|payment|spent|debited|captured|twice|was|were")
+_FILLER_OR_NAME: Final = re.compile(r"got|is|an?|the|at|by|for|from|of|on|to")  # A customer may be called An or To.
 _COMMA_BEFORE_NUMBER: Final = re.compile(r"(?<=[^\W\d]),(?=\d)")  # as in `ann,21.60`
 
 # These two patterns only decide whether to show a hint for text that could not be parsed.
@@ -107,6 +105,7 @@ class _Results:
     sections: list[Section] = attrs.field(factory=list)
     unread: list[str] = attrs.field(factory=list)  # hints for the user about text that could not be parsed
     _outcome: str = ""  # the state that all payments must have, or ""
+    _time_share: float = 1  # scales the time of each search, so that several outcomes share one budget
     _names: set[str] = attrs.field(factory=set)  # the words of the text that have matched the name of an account
     _shown: set[str] = attrs.field(factory=set)  # the ids of the payments in `sections`
 
@@ -148,17 +147,23 @@ class _Results:
             plain = without_punctuation(word).lower()
             if plain in _OUTCOMES_BY_WORD:
                 outcomes += _OUTCOMES_BY_WORD[plain]
-            elif not _FILLER.fullmatch(plain):
+            elif not self._is_filler(word):
                 kept.append(word)
         rest = without_punctuation(kept[0]) if len(kept) == 1 else " ".join(kept)
         if not outcomes and (self.has_rows or rest in ("", text)):
             return
-        for outcome in dict.fromkeys(outcomes or [""]):
-            again = attrs.evolve(self, sections=[], unread=[], outcome=outcome)
+        distinct = dict.fromkeys(outcomes or [""])
+        for outcome in distinct:
+            again = attrs.evolve(self, sections=[], unread=[], outcome=outcome, time_share=1 / len(distinct))
             if not outcome:
                 await again.read_as_identifier(rest)
             await again.read_as_description(rest)
             self.sections += again.sections
+
+    def _is_filler(self, word: str) -> bool:
+        plain = without_punctuation(word).lower()
+        is_name = word in self._names or word.endswith(",")  # as in `an paid 7.77` and `an,7.77`
+        return bool(_FILLER.fullmatch(plain) or (_FILLER_OR_NAME.fullmatch(plain) and not is_name))
 
     async def _read_as_id_part(self, text: str, day: date | None) -> None:
         """Search `p1` for the payment `payout:p1`. That takes a scan, because only whole ids have an index."""
@@ -226,11 +231,12 @@ class _Results:
         def is_whole(account: Account) -> bool:
             return has_name(account, f"{name}:")
 
+        time_share = SHARE * self._time_share
         leading: list[Account] = []
         for prefix in filter(self.visit.may_list, (name, f"{name}:")):
             with suppress(ValueError, InvalidArgument):  # an invalid prefix
-                leading += (await find_accounts(self.visit.bank, prefix=prefix, limit=1, time_share=SHARE)).rows
-        named = await find_named(self.visit.bank, name, is_whole, limit=limit, time_share=SHARE)
+                leading += (await find_accounts(self.visit.bank, prefix=prefix, limit=1, time_share=time_share)).rows
+        named = await find_named(self.visit.bank, name, is_whole, limit=limit, time_share=time_share)
         by_id = {one.account: one for one in (*filter(is_whole, leading), *named.rows)}
         return attrs.evolve(named, rows=[*by_id.values()])
 
@@ -392,29 +398,21 @@ class _Results:
             query = {**query, "from": str(day), "to": str(day)}
         wanted = read_filter(attrs.evolve(self.visit, query=QueryParams(query)))
         found = await find_payments(
-            self.visit.bank, wanted, account=query.get("id"), limit=PREVIEW_ROWS, time_share=time_share
+            self.visit.bank,
+            wanted,
+            account=query.get("id"),
+            limit=PREVIEW_ROWS,
+            time_share=time_share * self._time_share,
         )
         # A payment of 21.60 from two accounts must not show as the 10.00 that one of them paid.
-        parts = [line for line in found.rows if self._hides_amount(line, query)]
+        prefix, amount = query.get("prefix", ""), query.get("amount", "")
+        parts = [line for line in found.rows if hidden_wholes(line, prefix, amount, self.visit.currencies)]
         own_lines = [line for line in found.rows if line not in parts]
         self._add(f"Payments {description}", query, attrs.evolve(found, rows=own_lines))
         if parts:
             wholes = [whole for line in parts if (whole := await self.visit.bank.get_payment(line.tx_id))]
             heading = f"Payments {description}, together with other accounts"
             self._add(heading, query, Found(wholes, "", timed_out=False), is_whole=True)
-
-    def _hides_amount(self, line: Payment, query: Mapping[str, str]) -> bool:
-        """Whether a customer's line is only a part of its payment, and does not show the amount in `query`."""
-        is_for_customer = "id" in query or "prefix" in query
-        is_part = len(line.legs) < len(WHOLE_BANK.counted_legs(line.transaction.legs))
-        if not (is_for_customer and is_part and "amount" in query):
-            return False
-        shown = [
-            (figure.currency, amount)
-            for figure in figures(line, query.get("prefix", ""))
-            for amount in (abs(figure.amount), figure.got, figure.paid, figure.within)
-        ]
-        return not Amount.read(query["amount"], self.visit.currencies).is_among(shown)
 
     def _add(self, heading: str, query: Mapping[str, str], found: Found[Payment], *, is_whole: bool = False) -> None:
         """Add results, except for payments that are already shown. A duplicate would look like a double charge."""

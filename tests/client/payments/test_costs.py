@@ -75,3 +75,18 @@ def test_late_captures_of_a_busy_source_are_found_through_the_target(bank, size_
     short = size_read(lambda: bank.list_payments(reference="rare"), 2)
     bill(bank, "second", 100)
     assert size_read(lambda: bank.list_payments(reference="rare"), 2) == pytest.approx(short, rel=0.1)
+
+
+@pytest.mark.parametrize("account", [None, "ann"])
+def test_period_does_not_read_the_captures_between_an_old_hold_and_itself(bank, size_read, monkeypatch, account):
+    monkeypatch.setattr(node_reads, "PAGE_RECORDS_MAX", 5)
+    bank.submit([legs.open("ann", floor=NO_FLOOR), legs.open("shop"), legs.open("fees")])
+    bank.release(hold := bank.hold("ann", "shop", 9, reference="rare"))
+
+    def cost(name, count):
+        bill(bank, name, count)
+        late = bank.submit([legs.capture(hold, 8, beyond_hold=True), legs.transfer("shop", "fees", 1)])
+        since = bank.reverse(late.legs[0 if account else 1].tx_id).time_ns
+        return size_read(lambda: bank.list_payments(account, reference="rare", since=since), 1)
+
+    assert cost("few", 10) == pytest.approx(cost("many", 100), rel=0.1)

@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from bankd.client import NO_FLOOR, SyncBankClient, legs
-from bankd.client.payments import row_source
+from bankd.client.payments import late_captures, row_source
 from bankd.client.rules.lines import KINDS_BY_STATE
 from bankd.server.auth.callers import TOKEN_BYTES, hash_token, make_token
 from tests.web.conftest import secured_node
@@ -76,11 +76,14 @@ def write_purchases(banks, random):
     return times_ns
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.seeds) for seed in (1, 2, 3))])
+@pytest.mark.parametrize("seed", [0, 2, *(pytest.param(seed, marks=pytest.mark.seeds) for seed in (1, 3))])
 def test_a_period_has_the_payments_of_the_whole_list_that_were_recorded_in_it(clients, seed, monkeypatch):
     if seed % 2:  # The period is then the shorter list for a text, and not the matches before it.
         monkeypatch.setattr(row_source, "STEP_EARLIER_ROWS", 1)
         monkeypatch.setattr(row_source, "FIRST_STEP_EARLIER_ROWS", 1)
+    if seed >= 2:  # The period is then the shortest list of late captures. It is the second of four.
+        race = late_captures._race
+        monkeypatch.setattr(late_captures, "_race", lambda node, all_: race(node, all_[1:2] if all_[3:] else all_))
     day, night, tenant = clients
     random = Random(seed)
     times_ns = write_purchases([day, night], random)

@@ -96,3 +96,23 @@ def test_search_that_stops_early_says_how_far_it_has_come(bank, monkeypatch):
     paid = [bank.transfer("ann", "shop", 5) for _ in range(9)]
     page = bank.list_payments(amount=999, search_s=0)
     assert (page.stopped_early, page.reached_ns) == (True, paid[4].time_ns)
+
+
+@EACH_AGE
+@pytest.mark.parametrize(("for_console", "amount"), [(False, 100_00), (True, 99_00)])
+def test_search_by_amount_reads_no_captured_holds_that_it_does_not_list(bank, for_console, amount, monkeypatch):
+    monkeypatch.setattr(Search, "begin", partial(Search.begin, for_console=for_console))
+    bank.submit([legs.open("ann", floor=NO_FLOOR), legs.open("shop")])
+    bank.transfer("ann", "shop", amount, tx_id="wanted")
+    requests = []
+    for number in range(100):
+        capture = legs.capture(f"h{number}", 43_21, source="ann", target="shop")
+        requests += [
+            TransactionRequest([legs.hold("ann", "shop", 100_00)], f"h{number}"),
+            TransactionRequest([capture]),
+        ]
+    bank.submit_many(requests)
+    read, read_rows = [], PaymentReader.read
+    monkeypatch.setattr(PaymentReader, "read", lambda own, rows: read.extend(rows) or read_rows(own, rows))
+    assert [payment.tx_id for payment in bank.iter_payments(amount=amount)] == ["wanted"]
+    assert len(read) < 15

@@ -6,13 +6,15 @@ from random import Random
 
 import pytest
 
-from bankd.client import SyncBankClient
+from bankd.client import NO_FLOOR, SyncBankClient, TransferRequest, legs
 from bankd.client.payments import row_source
 from bankd.local import LocalCluster
 from bankd.server.auth.callers import TOKEN_BYTES, hash_token, make_token
 from bankd.types import LegKind
 from tests.client.payments.busy_bank import draw_searches, pages, write_history
 from tests.project.compatibility.program import release_0_12_0 as release_0_12_0
+from tests.web.console.browsing import console, lines
+from tests.web.everyone import READERS
 
 pytestmark = [pytest.mark.processes, pytest.mark.tools]
 
@@ -58,3 +60,17 @@ def test_old_and_new_nodes_give_the_same_results(tmp_path, release_0_12_0, seed,
             assert sum(map(len, expected[0])) > len(searches)
             assert results("n2") == expected
             assert results("n2", "n1") == expected
+
+
+def test_the_console_finds_a_captured_hold_by_its_amount_on_an_old_node(tmp_path, release_0_12_0):
+    with LocalCluster(tmp_path, nodes=1, settings={"storage": 'min_free = "0B"'}) as cluster:
+        cluster.nodes["n1"].prefix = release_0_12_0.prefix
+        cluster.start()
+        with cluster.client(timeout_s=60) as bank:
+            bank.submit([legs.open("ann", floor=NO_FLOOR), legs.open("shop")])
+            bank.capture(bank.hold("ann", "shop", 32_00, tx_id="card"), 12_00, tx_id="bill")
+            bank.reverse("bill")
+            bank.transfer_many([TransferRequest("ann", "shop", 1)] * 100)  # enough rows for the prefilter
+        with console(f"bank://{cluster.nodes['n1'].address}?timeout=60s", **READERS) as web:
+            for outcome in "", "refunded":
+                assert [tx_id for tx_id, _ in lines(web.get(f"/payments?amount=32.00&show={outcome}"))] == ["card"]

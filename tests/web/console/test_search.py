@@ -8,18 +8,20 @@ import pytest
 from freezegun import freeze_time
 
 from bankd import NO_FLOOR, legs, open_bank
-from bankd.client.payments import row_source
+from bankd.client.payments import node_reads, row_source
+from bankd.client.payments.node_reads import NodeReads
 from bankd.core.ledger.reads import history
 from bankd.storage.replica import history_search
-from bankd.web.console import notation
+from bankd.web.console import notation, search
 from tests.ages import AGES, aged
-from tests.web.console.browsing import console, follow, lines, read
+from tests.web.console.browsing import console, follow, lines, links, read
 from tests.web.everyone import READERS
 
 pytestmark = pytest.mark.slow
 
 THURSDAY, FRIDAY = date(2024, 5, 2), date(2024, 5, 3)
 ACCOUNTS = ["wallet:ann", "wallet:anna", "wallet:mia", "wallet:mia:promo", "wallet:zoe", "card:zoe", "acme-inc."]
+ACCOUNTS += ["wallet:an", "wallet:kim", "wallet:kim:paid", "fees", "user1", "user10", "user11"]
 
 
 @pytest.fixture(scope="module", params=AGES)
@@ -57,6 +59,12 @@ def write_thursday(bank):
     bank.capture(bank.hold("shop", "lena", 2_00, tx_id="payout:p1"), tx_id="sent")
     bank.transfer("shop", "lena", 2_00, tx_id="payout:p10", memo="p2 follows p20")
     bank.transfer("shop", "lena", 2_00, tx_id="payout:p2")
+    bank.release(bank.hold("wallet:kim", "shop", 51_00, tx_id="late", memo="Taxi"))
+    bank.release(bank.hold("wallet:kim", "shop", 52_00, tx_id="unused", memo="Taxi"))
+    bank.capture(bank.hold("wallet:kim", "shop", 80_00, tx_id="ship"), 40_00, final=False, tx_id="first-half")
+    bank.submit([legs.transfer("user1", "shop", 30_00), legs.transfer("shop", "fees", 90)], tx_id="cart")
+    for account in "wallet:an", "user10":
+        bank.transfer(account, "shop", 7_77, tx_id=f"by-{account[-2:]}")
 
 
 def write_friday(bank):
@@ -64,6 +72,8 @@ def write_friday(bank):
     bank.capture("less", 12_00, tx_id="less-bill")
     bank.capture("parts", 13_00, final=False, tx_id="parts-bill")
     bank.submit([legs.capture(bank.get_hold(f"booking#{leg}")) for leg in (1, 2)], tx_id="booking-bill")
+    bank.capture("late", 48_00, beyond_hold=True, tx_id="late-bill")
+    bank.capture("ship", 40_00, tx_id="second-half")
 
 
 @pytest.fixture(params=["sifted", "not sifted"])
@@ -75,7 +85,7 @@ def sifting(request, monkeypatch):
 
 
 def found(web, path, **query):
-    return " ".join(sorted(tx_id for tx_id, _ in lines(web.get(path, params=query))))
+    return " ".join(sorted(tx_id for tx_id, _ in lines(web.get(path, params=query or None))))
 
 
 @pytest.mark.parametrize(
@@ -105,6 +115,41 @@ def test_a_card_payment_is_found_once_by_the_day_and_the_amount_of_its_hold(web,
 
 def test_a_hold_in_place_of_its_capture_shows_both_amounts(web):
     assert lines(web.get("/search?q=ann 32.00")) == [("less", "Captured 12.00 captured 32.00 hold")]
+    assert lines(web.get("/search?q=ann 34.00")) == [("at-once", "Refunded 14.00 captured 14.00 refunded 34.00 hold")]
+
+
+@pytest.mark.parametrize("words", ["", "kim ", "taxi "])
+def test_a_released_hold_shows_its_late_capture(web, sifting, words):
+    def shown(text):
+        return lines(web.get("/search", params={"q": words + text}))
+
+    late = ("late", "Captured 48.00 captured 51.00 hold")
+    assert shown("48.00 Thursday") == shown("51.00") == [late]
+    assert found(web, "/search", q=words + "48.00") == "late-bill"
+    if words:
+        assert {late, ("unused", "Released 52.00 hold")} <= {*shown("Thursday")}
+
+
+def test_the_list_of_a_day_reads_a_bounded_number_of_later_captures(tmp_path, monkeypatch):
+    monkeypatch.setattr(node_reads, "PAGE_RECORDS_MAX", 5)
+    with freeze_time(THURSDAY, tick=True, real_asyncio=True) as clock, open_bank(tmp_path) as bank:
+        bank.submit([legs.open(name, floor=NO_FLOOR) for name in ("pool", "shop", "seller")])
+        holds = {to: bank.hold("pool", to, 5_00, tx_id=to) for to in ("shop", "seller")}
+        bank.submit([*map(legs.release, holds.values())])
+        clock.move_to(FRIDAY)
+        bank.submit([legs.capture("other", 1, beyond_hold=True, source="pool", target="shop")] * 100)
+        bank.capture(holds["seller"], 4_00, beyond_hold=True)
+    pages, list_rows = [], NodeReads.list_rows
+    monkeypatch.setattr(NodeReads, "list_rows", lambda *given: pages.append(given) or list_rows(*given))
+    with console(tmp_path, **READERS) as web:
+        shown = dict(lines(web.get(f"/payments?from={THURSDAY}&to={THURSDAY}")))
+    assert shown == {"shop": "Released 5.00 hold", "seller": "Captured 4.00 captured 5.00 hold"}
+    assert len(pages) <= 4
+
+
+def test_a_hold_is_not_listed_beside_one_of_its_captures(web, sifting):
+    assert found(web, "/search", q="kim 40.00 Thursday") == "first-half"
+    assert found(web, "/search", q="kim 40.00") == "first-half second-half"
 
 
 @pytest.mark.parametrize(
@@ -140,6 +185,21 @@ def test_a_payment_from_two_accounts_is_one_row_with_the_searched_amount(web, si
 
 
 @pytest.mark.parametrize(
+    ("address", "expected"),
+    [
+        ("/account?id=wallet:mia&amount=21.60", "Paid −11.60 part of 21.60 −11.60"),
+        ("/payments?prefix=wallet:mia:&amount=21.60", "Paid −10.00 part of 21.60"),
+        ("/account?id=fees&amount=30.00", "Paid +0.90 part of 30.00 0.90"),
+        ("/account?id=fees&amount=0.90", "Paid +0.90 0.90"),
+        ("/account?id=fees", "Paid +0.90 0.90"),
+        ("/prefix?id=fee&amount=nonsense", "Paid +0.90"),
+    ],
+)
+def test_a_line_that_is_found_by_the_total_of_its_payment_names_that_total(web, address, expected):
+    assert [shown for _, shown in lines(web.get(address))] == [expected]
+
+
+@pytest.mark.parametrize(
     ("text", "expected"),
     [
         *(
@@ -163,6 +223,13 @@ def test_a_payment_from_two_accounts_is_one_row_with_the_searched_amount(web, si
         ("Ann: 21.60, declined yesterday.", "no-payee"),
         ("refused", "no-funds no-payee voucher"),
         ("anna 21.60 refused", ""),
+        ("an paid 7.77", "by-an"),
+        ("an,7.77", "by-an"),
+        ("7.77 paid by An", "by-an"),
+        ("an refused", ""),
+        ("user10 paid 7.77", "by-10"),
+        ("a payment of 7.77", "by-10 by-an"),
+        ("paid 7.77 twice", "by-10 by-an"),
         ("p1", "sent"),
         ("P10?", "payout:p10"),
         ("p2", "payout:p10 payout:p2"),
@@ -184,3 +251,24 @@ def test_the_filter_of_a_result_continues_the_same_search(web, text, field):
     page = web.get("/search", params={"q": text})
     filtered = follow(web, page, "Filter")
     assert (lines(filtered), field in filtered.text) == (lines(page), True)
+
+
+def test_several_outcomes_share_the_time_of_one(web, monkeypatch):
+    shares, find_payments = [], search.find_payments
+
+    def noting(bank, wanted, **options):
+        shares.append(options["time_share"] if wanted["state"] else 0)
+        return find_payments(bank, wanted, **options)
+
+    def time_for(text):
+        shares.clear()
+        read(web, "/search", q=text)
+        return sum(shares)
+
+    monkeypatch.setattr(search, "find_payments", noting)
+    assert time_for("99.99 held released expired refunded refused") == pytest.approx(time_for("99.99 held"))
+
+
+def test_the_totals_below_a_list_of_accounts_cover_that_list(web):
+    addresses = [address for address, text in links(web.get("/search?q=user1")) if text.startswith("Totals and")]
+    assert [found(web, address) for address in addresses] == ["by-10 cart"]

@@ -16,8 +16,10 @@ this batch of rows, or if a leg places a hold, whose figures later rows can chan
 `only_refunded` keeps the rows that may have been reversed. It also keeps holds, whose captures may have been refunded.
 
 Both hints thus keep the rows that place holds. The exception is a hold whose final capture the sieve has seen, because
-a list of payments shows the captures instead of that hold. The console still finds such a hold by what it reserved, so
-it counts in the sums with that amount. If it was extended, that amount is unknown here, and the hold is kept.
+a list of payments shows the captures instead of that hold.
+
+The console also finds a captured hold by what it reserved, and says so by listing extensions. The hold then counts in
+the sums with that amount. If it was extended, that amount is unknown here, and the hold is kept.
 
 For a tenant, legs between other accounts count as 0, so that the result reveals nothing about their amounts (K49).
 
@@ -90,10 +92,11 @@ class Sieve:
         is_final_capture = (held == 0) & (amounts > 0)
         self._captured.update([source.value(row, "hold") for row in _rows_where(is_final_capture, rows)])
         reserves = moves_nothing & (held > 0)  # Both hints keep these rows, except for captured holds.
+        counts_captured_holds = LegKind.EXTEND in query.kinds
         is_captured_hold = np.zeros(len(rows), bool)
         if self._captured:
             reserving_rows = _rows_where(reserves, rows)
-            if query.totals:  # An extension names its hold.
+            if counts_captured_holds:  # An extension names its hold.
                 self._captured.difference_update([source.value(row, "hold") for row in reserving_rows])
             for row in reserving_rows:
                 is_captured_hold[row - rows.start] = source.id_at(row) in self._captured
@@ -109,18 +112,17 @@ class Sieve:
             # number, so `is_visible` misses those legs, and the sums of a refused transaction may be incomplete.
             if query.within:
                 is_undecidable |= is_visible & is_refused
-            amounts = amounts + held * is_captured_hold
+            if counts_captured_holds:
+                amounts = amounts + held * is_captured_hold
             # Of a transaction that may match, keep the legs that have an amount to show.
             is_kept = self._may_have_total(source, rows, amounts, is_undecidable) & ((amounts > 0) | is_undecidable)
             # The client may also find a payment through a leg without an amount, and then show the total of its other
             # legs. In a list of payments and holds, such a leg is a hold that reserves nothing. If the query lists
             # other kinds of rows too, it can be any leg that moves nothing. Keep these legs as well.
-            lists_other_kinds = {*query.kinds} - {*PAYMENT_KINDS, LegKind.HOLD}
+            lists_other_kinds = {*query.kinds} - {*PAYMENT_KINDS, LegKind.HOLD, LegKind.EXTEND}
             is_empty_hold = moves_nothing & (held == 0)
             is_kept |= moves_nothing if lists_other_kinds else is_empty_hold
         if query.only_refunded and self.may_be_reversed is not None:
-            if query.totals:
-                reserves |= is_captured_hold
             is_kept &= reserves | np.frombuffer(bytes(self.may_be_reversed(source.ids_of(rows))), bool)
         return _rows_where(is_kept, rows)[::direction]
 
