@@ -13,17 +13,17 @@ import attrs
 from bankd.client import Account, BankClient, Hold, Payment, PaymentState, Transfer
 from bankd.client.rules.lines import PaymentConditions, captures_of, charges_of
 from bankd.client.rules.party import WHOLE_BANK
-from bankd.client.rules.rows import transaction_id
-from bankd.client.rules.totals import add_up, has_moved, is_refundable
+from bankd.client.rules.totals import add_up, has_moved
 from bankd.client.toolkit.causes import NOTHING_KNOWN
 from bankd.client.toolkit.past import read_background, read_balance_after
+from bankd.client.toolkit.reads import NodeReads, find_late_captures
 from bankd.errors import AccountNotFound, BankError
-from bankd.types import NO_FLOOR, LegKind
+from bankd.types import LINEARIZABLE, NO_FLOOR, HoldState, LegKind
 from bankd.web.console.actions.flow import done_values, is_offered
 from bankd.web.console.actions.refund import Refund
 from bankd.web.console.actions.release import Release
 from bankd.web.console.finding import Found
-from bankd.web.console.page import LOOK_S, NotFound, Values, Visit
+from bankd.web.console.page import HISTORY_S, LOOK_S, NotFound, Values, Visit
 from bankd.web.console.payment import chains_of, notes, stopped_leg, sums, total_text
 from bankd.web.console.payment_list import find_payments
 from bankd.web.console.pictures import flow
@@ -47,7 +47,8 @@ async def transaction(visit: Visit) -> Values:
     # A leg that places a hold has the hold's id. A leg that acts on a hold names it in `hold`.
     hold_ids = dict.fromkeys(leg.tx_id if leg.tx_id in payment.holds else leg.hold for leg in legs)
     holds = [payment.holds.get(hold_id) or await bank.get_hold(hold_id) for hold_id in hold_ids if hold_id]
-    follow_ups, has_more = await _follow_ups(bank, payment)
+    late = await _late_captures(bank, payment)
+    follow_ups, has_more = await _follow_ups(bank, payment, late)
     refusals_page = await _refused_follow_ups(visit, payment, start=visit.text("refusals"))
     refused_follow_ups = [*map(_with_all_legs, refusals_page.rows)]
     chains = chains_of(recorded.legs)  # A chain is a run of legs that pay one amount together.
@@ -57,6 +58,8 @@ async def transaction(visit: Visit) -> Values:
         refused_leg = attrs.evolve(refused_leg, to_ceiling=True)
     own_ids = {row.tx_id for row in recorded.legs}
     total, heading_notes = _heading(payment)
+    if late:
+        heading_notes.append(f"{total_text(add_up(late))} was captured after the hold had ended")
     return {
         "payment": payment,
         "transaction": recorded,
@@ -77,7 +80,7 @@ async def transaction(visit: Visit) -> Values:
         "has_more_follow_ups": has_more,
         "refusals": refusals_page,
         **await done_values(visit, lambda leg: (leg.reverses or leg.hold) in own_ids),
-        "refundable": await _refundable_ids(visit, payment, [*filter(None, holds)]),
+        "refundable": await _refundable_ids(visit, payment, follow_ups),
         "releasable": [hold.id for hold in holds if hold and await is_offered(visit, Release(hold))],
         "accounts": await _readable_accounts(visit, [leg.source for leg in legs if leg.source and not leg.target]),
     }
@@ -154,9 +157,10 @@ async def _originals(bank: BankClient, legs: Sequence[Transfer]) -> list[Payment
     return originals
 
 
-async def _follow_ups(bank: BankClient, payment: Payment) -> tuple[Sequence[Payment], bool]:
+async def _follow_ups(bank: BankClient, payment: Payment, late: Sequence[Transfer]) -> tuple[Sequence[Payment], bool]:
     """Return the successful follow-ups of a payment, and whether there are more than FOLLOW_UPS_MAX."""
     row_ids = [row.tx_id for hold in payment.holds.values() for row in hold.rows if row.kind is not LegKind.EXPIRE]
+    row_ids += [row.tx_id for row in late]
     refunded = [row for row in charges_of(payment.legs, payment.holds) if row.reversed]
     for row in refunded[:FOLLOW_UPS_MAX]:
         row_ids += await _refund_ids(bank, row)
@@ -202,14 +206,18 @@ async def _refused_follow_ups(visit: Visit, payment: Payment, start: str) -> Fou
     return await find_payments(visit.bank, wanted, start, account=account)
 
 
-async def _refundable_ids(visit: Visit, payment: Payment, holds: Sequence[Hold]) -> list[str]:
+async def _refundable_ids(visit: Visit, payment: Payment, follow_ups: Sequence[Payment]) -> list[str]:
     """Return the ids of the transactions that get a button for a refund: this one, and the captures of its holds."""
-    if not visit.may_write:
-        return []
-    captures = filter(is_refundable, captures_of({hold.id: hold for hold in holds if hold.id in payment.holds}))
-    later_ids = [*dict.fromkeys(map(transaction_id, captures)).keys() - {payment.transaction.tx_id}]
-    later = [await visit.bank.get_transaction(tx_id) for tx_id in sorted(later_ids)[:LEGS_PER_PAGE]]
-    return [one.tx_id for one in (payment.transaction, *later) if one and await is_offered(visit, Refund(one))]
+    captures = [one for one in follow_ups if any(leg.kind is LegKind.CAPTURE for leg in one.transaction.legs)]
+    refunds = [Refund(one.transaction) for one in (payment, *captures)]
+    return [refund.subject_id for refund in refunds if await is_offered(visit, refund)]
+
+
+async def _late_captures(bank: BankClient, payment: Payment) -> list[Transfer]:
+    """Return the captures that came after a hold of the payment had ended. The hold itself does not know of them."""
+    ended = [hold.rows[0] for hold in payment.holds.values() if hold.state is not HoldState.OPEN]
+    node = NodeReads(bank, LINEARIZABLE, lambda: HISTORY_S)
+    return await find_late_captures(node, ended, first_pages_only=True) if ended else []
 
 
 async def _readable_accounts(visit: Visit, names: Iterable[str]) -> dict[str, Account]:

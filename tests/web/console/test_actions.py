@@ -252,6 +252,15 @@ def test_payment_with_a_hold_has_a_button_for_each_and_says_that_a_refund_leaves
     assert ("Recorded as" in text_of(done), buttons(web, "transaction", "stay")) == (True, ["Refund"])
 
 
+def test_released_hold_shows_its_late_capture_and_refunds_it(bank, web):
+    bank.release(bank.hold("bob", "cafe", 51_00, tx_id="taxi"))
+    bank.capture("taxi", 48_00, beyond_hold=True, tx_id="bill")
+    page = web.get("/transaction?id=taxi")
+    assert re.search("48.00 was captured after the hold had ended.* What followed .* bill", text_of(page))
+    confirm(web, preview(web, str(follow(web, page, "Refund").url), extent="whole"))
+    assert balances(bank) == PAID
+
+
 def test_refusal_in_the_preview_has_amounts_as_people_write_them(bank, web):
     bank.update_account("ann", ceiling=61_00)
     words = text_of(preview(web, form_of(web, "refund", "order"), extent="whole"))
