@@ -26,6 +26,7 @@ WRITING_ROLES: Final = ("admin", "manager", "teller")
 ROLES: Final = (*WRITING_ROLES, "operator", "reader")  # A person who has several gets the first.
 
 PERSON_KEY: Final = "bankd.person"  # in a request's scope: its `Person`
+SESSION_COOKIE: Final = "bankd_session"  # how the name of the console's cookie begins
 HOST_APP_KEY: Final = "bankd.host_app"  # in a request's scope: the application in which this one is mounted
 _PUBLIC_PATHS: Final = (
     "/livez",
@@ -49,6 +50,7 @@ class Person:
     may_write: bool
     role: str = ""  # Without one, as in `bankd web`, the node sets no limit.
     name: str = ""  # only for a role that writes
+    user: str = attrs.field(default="", eq=False)  # what `caller` has said, if the request concerns a sign-in
 
 
 @attrs.frozen
@@ -74,9 +76,16 @@ class Roles:
         """Raises NotAllowed if the request has no role, or lacks the name that its role needs."""
         for role in ROLES:
             if role in self.checks and await _ask(self.checks[role], request) is True:
-                may_write = role in WRITING_ROLES
-                return Person(may_write, role, await self._name_of(request) if may_write else "")
+                if role in WRITING_ROLES:
+                    name = await self._name_of(request)
+                    return Person(may_write=True, role=role, name=name, user=name)
+                return Person(may_write=False, role=role, user=await self._user_of_reader(request))
         raise NotAllowed(_NO_ROLE)
+
+    async def _user_of_reader(self, request: Request) -> str:
+        """A reader needs no name, but its sign-in with a token must not pass to the browser's next user."""
+        has_sign_in = own_path(request.scope) == "/sign-in" or SESSION_COOKIE in request.headers.get("cookie", "")
+        return str(await _ask(self.caller, request)) if has_sign_in and self.caller is not None else ""
 
     async def _name_of(self, request: Request) -> str:
         assert self.caller is not None

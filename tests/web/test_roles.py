@@ -219,6 +219,21 @@ def test_name_of_a_token_needs_that_token_while_tokens_are_optional(tmp_path):
         assert write(http, "open", "c", x_roles="teller", x_name="acme").status_code == 401
 
 
+@pytest.mark.processes
+@pytest.mark.tools
+def test_next_user_of_a_browser_does_not_inherit_a_sign_in(tmp_path):
+    with secured_node(tmp_path) as url, mounted(create_app(url, **BY_HEADERS)) as http:
+        nora, rita = ({"x-roles": "reader", "x-name": name, "origin": "http://localhost"} for name in ("nora", "rita"))
+        http.post("/bank/sign-in", data={"token": TOKENS["admin"]}, headers=nora)
+        statuses = [http.get("/bank/", headers=user).status_code for user in (nora, rita, nora | {"x-roles": "teller"})]
+        assert statuses == [200, 401, 200]
+        of_other_process = http.get("/bank/", headers=nora | {"cookie": "bankd_session=abc"})
+        assert ("session_key" in of_other_process.text, "session_key" in http.get("/bank/", headers=rita).text) == (
+            True,
+            False,
+        )
+
+
 def test_node_that_would_ignore_the_role_gets_no_write():
     with FakeServer() as node:
         node.features = Feature.BASE
@@ -291,12 +306,15 @@ settings.configure(
 DJANGO_USE = """
 from django.contrib.auth.models import Group, User
 from django.core.management import call_command
+from django.db.backends.signals import connection_created
 from django.test import Client
 from starlette.testclient import TestClient
 
 call_command("migrate", verbosity=0)
-maria = User.objects.create(username="maria")
+maria = User.objects.create(username="maria", is_staff=True)
 maria.groups.add(Group.objects.create(name="support"))
+opened = []  # by the threads that run the checks
+connection_created.connect(lambda connection, **_: opened.append(connection), weak=False)
 
 def use(http, name, cookie):
     headers = {"Cookie": f"sessionid={cookie}", "Idempotency-Key": name}
@@ -311,8 +329,9 @@ with TestClient(application, "http://shop.example") as http:
         browser.force_login(user)
         cookie = browser.cookies["sessionid"].value
         use(http, user.username, cookie)
-    User.objects.update(is_active=False)
+    User.objects.update(is_staff=False)
     use(http, "dismissed", cookie)
+    print(http.get("/bank", follow_redirects=False).headers["location"], any(one.connection for one in opened))
 """
 
 
@@ -321,5 +340,5 @@ def test_guides_example_for_django_follows_djangos_login(folder):
     code = DJANGO_SET_UP + example_with("get_asgi_application") + DJANGO_USE
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=120, check=False)
     assert done.stdout.splitlines() == [
-        *("stranger 403 403", "customer 403 403", "tom 200 403", "maria 200 maria", "dismissed 403 403")
+        *("stranger 403 403", "customer 403 403", "tom 200 403", "maria 200 maria", "dismissed 403 403", "/bank/ False")
     ], done.stderr

@@ -1,5 +1,6 @@
 """Parse dates for the console: the period of a report from its URL, and a day such as "last Tuesday" from a search."""
 
+import calendar
 import re
 from contextlib import suppress
 from datetime import date, datetime, timedelta
@@ -20,10 +21,11 @@ _DAYS_BACK: Final = {"today": 0, "yesterday": 1}
 # A day in a search text, as in "49.90, on last Tuesday?". Its parts are, in order:
 # - the start of the text, or a space that may follow a comma;
 # - the optional words "on" and "last";
-# - a weekday, "today", "yesterday", or a date such as 2026-11-30;
+# - a weekday, "today", "yesterday", or a date such as 2026-11-30 or 30 Nov 2026, as the console writes it;
 # - an optional punctuation mark, and then a space or the end of the text.
 _NAMED_DAY: Final = re.compile(
-    rf"(?:\A|,? )(?:on )?(?P<last>last )?(?P<day>{'|'.join((*_WEEKDAYS, *_DAYS_BACK))}|\d{{4}}-\d\d-\d\d)"
+    rf"(?:\A|,? )(?:on )?(?P<last>last )?(?P<day>{'|'.join((*_WEEKDAYS, *_DAYS_BACK))}|\d{{4}}-\d\d-\d\d"
+    rf"|\d\d? (?:{'|'.join(calendar.month_abbr[1:])}) \d{{4}})"
     r"[,.?!]?(?:\Z| )",
     re.IGNORECASE | re.ASCII,
 )
@@ -141,7 +143,7 @@ def split_day(text: str, today: date) -> tuple[str, date | None]:
         days_back = (latest.weekday() - _WEEKDAYS.index(word)) % 7
         return rest, latest - days_back * _DAY
     with suppress(ValueError):
-        day = date.fromisoformat(word)
+        day = date.strptime(word, "%d %b %Y") if " " in word else date.fromisoformat(word)
         if day.year in YEARS:
             return rest, day
     return text, None

@@ -33,7 +33,8 @@ def read_filter(visit: Visit) -> PaymentConditions:
         raise ValueError(f"the outcome must be one of: {', '.join(KINDS_BY_STATE)}")
     whole_words = visit.text("whole")
     id_part = visit.text("id_part").strip()
-    if max(len(text.encode()) for text in (words, whole_words, id_part)) > WORDS_BYTES_MAX:
+    party = visit.text("party").strip()
+    if max(len(text.encode()) for text in (words, whole_words, id_part, party)) > WORDS_BYTES_MAX:
         raise ValueError(f"the words may have at most {WORDS_BYTES_MAX} bytes")
     amount = Amount.read(typed_amount, visit.currencies) if typed_amount else None
 
@@ -41,7 +42,10 @@ def read_filter(visit: Visit) -> PaymentConditions:
         # Unlike the condition `amount`, `is_in` also compares the currency.
         has_amount = amount is None or amount.is_in(payment)
         has_id = not id_part or has_id_part(payment, id_part)
-        return has_amount and has_id and all(has_whole_word(payment, word) for word in whole_words.split())
+        has_party = not party or has_account_named(payment, party)
+        return (
+            has_amount and has_id and has_party and all(has_whole_word(payment, word) for word in whole_words.split())
+        )
 
     return PaymentConditions(
         prefix=visit.text("prefix"),
@@ -49,7 +53,7 @@ def read_filter(visit: Visit) -> PaymentConditions:
         until=None if last == date.max else start_of(last + timedelta(days=1)),
         state=outcome,
         amount=amount.minor_units if amount else None,
-        where=is_wanted if amount or whole_words or id_part else None,
+        where=is_wanted if amount or whole_words or id_part or party else None,
         leg_amount=visit.whole("leg"),  # in minor units; a single leg must have moved exactly this much
         text=" ".join(map(without_punctuation, words.split())),
         reference=visit.text("reference"),
@@ -60,6 +64,12 @@ def read_filter(visit: Visit) -> PaymentConditions:
 def without_punctuation(word: str) -> str:
     """Return "Ann" for "Ann," and for "(Ann's)". A word that has nothing but punctuation stays as it is."""
     return word.strip(PUNCTUATION).removesuffix("'s").removesuffix("’s") or word
+
+
+def has_account_named(payment: Payment, name: str) -> bool:
+    """Whether a colon-separated part of one of the payment's accounts is this name, in any letter case."""
+    accounts = [account for leg in payment.legs for account in (leg.source, leg.target)]
+    return any(f":{name.casefold()}:" in f":{account.casefold()}:" for account in accounts)
 
 
 def has_id_part(payment: Payment, part: str) -> bool:

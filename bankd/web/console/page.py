@@ -135,7 +135,9 @@ class Page:
         if has_sent_top:  # The status 200 went out with the top, and can no longer change.
             await send({"type": "http.response.body", "body": html.encode()})
         elif status == 401:
-            await sign_in_form(request)(scope, receive, send)
+            await sign_in_form(request, message=request.app.state.sessions.why_signed_out(request))(
+                scope, receive, send
+            )
         else:
             await HTMLResponse(top(has_failed=status != 200) + html, status)(scope, receive, send)
 

@@ -332,11 +332,24 @@ class _Results:
             query = {parameter: owner, **wanted}
             time_share = TOTALS_SHARE / (len(owners) * len(searches))
             await self._search_payments(f"{description} for {owner}", query, day, time_share)
+        if self.visit.readable and not owners:
+            return await self._search_counterparty(typed, searches, day)
         if named.next:
             others = attrs.evolve(named, rows=[])
             heading = f"Further accounts with the name {name}, whose payments were not searched"
             self.sections.append(Section(heading, "accounts", {"name": f"{name}:"}, others))
         return bool(owners)
+
+    async def _search_counterparty(
+        self, typed: str, searches: Mapping[str, Mapping[str, str]], day: date | None
+    ) -> bool:
+        """Search a tenant's payments by the name of their other account, which the tenant cannot list."""
+        name = without_punctuation(typed)
+        for description, wanted in searches.items():
+            await self._search_payments(f"{description} from or to {name}", {"party": name, **wanted}, day)
+            if self.sections[-1].found.rows:
+                self._names.add(typed)
+        return typed in self._names
 
     def _is_amount(self, text: str) -> bool:
         try:

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import parse_qsl
 
+import attrs
 from cryptography.fernet import Fernet, InvalidToken
 from starlette.requests import Request
 from starlette.responses import HTMLResponse, RedirectResponse, Response
@@ -24,15 +25,28 @@ from bankd.errors import BankError, Code
 from bankd.web.clients import client_for
 from bankd.web.console.rendering import render
 from bankd.web.problems import status_of
+from bankd.web.roles import PERSON_KEY, SESSION_COOKIE
 
 KEY_CHARS_MIN: Final = 32
 SESSION_S: Final = 12 * 3600  # a long working day
-_ID_CHARS: Final = 32
+_COOKIE_HEAD: Final = re.compile("([0-9a-f]{32}) ([0-9a-f]{64}) ")  # the fields of `_Session` before the token
 
 # After signing in, the browser is sent only to a relative URL of the console. This prevents an open redirect.
 # Such a URL is "./", then the name of a page, and then perhaps "?" and a query in printable ASCII.
 _OWN_PAGE: Final = re.compile(r"\./[a-z.-]*(\?[!-~]*)?")
 OTHER_ORIGIN: Final = "This form was sent from another site, or a proxy has changed the Host header. Try it here."
+
+_UNREADABLE: Final = (
+    "Your sign-in has ended. If that keeps happening, the server's processes need the same session_key, or the same "
+    "BANKD_WEB_SESSION_KEY."
+)
+
+
+@attrs.frozen
+class _Session:
+    id: str
+    user: str  # a hash of the host application's name for the user who has signed in
+    token: Token
 
 
 _ended_in_process: Final[dict[str, float]] = {}  # when each sign-in was ended, by its id
@@ -79,24 +93,27 @@ class Sessions:
         self._ended = _EndedInProcess() if ended_folder is None else _EndedInFolder(ended_folder)
 
     def token_of(self, request: Request) -> Token:
-        """Return the token of the session. It is empty if there is no session, or if it has ended."""
-        session_id, token = self._read_cookie(request)
-        return Token("") if not session_id or session_id in self._ended else token
+        """Return the token of the session. It is empty if there is none, or if it has ended or is another user's."""
+        session = self._read_cookie(request)
+        is_valid = session is not None and session.id not in self._ended and session.user == _user_of(request)
+        return session.token if session is not None and is_valid else Token("")
 
-    def _read_cookie(self, request: Request) -> tuple[str, Token]:
-        """Return the id of the sign-in and its token. Both are empty without a valid cookie."""
+    def why_signed_out(self, request: Request) -> str:
+        """Return a hint for the sign-in form if the browser has a cookie that this process cannot read."""
+        return _UNREADABLE if request.cookies.get(_cookie_name(request)) and self._read_cookie(request) is None else ""
+
+    def _read_cookie(self, request: Request) -> _Session | None:
         name = _cookie_name(request)
         try:
             content = Token(self._cipher.decrypt(request.cookies.get(name, "").encode(), SESSION_S).decode())
         except InvalidToken:
-            return "", Token("")
-        if not re.match(f"[0-9a-f]{{{_ID_CHARS}}} ", content.text):  # Another release with the same key has made it.
-            return "", Token("")
-        return content.text[:_ID_CHARS], Token(content.text[_ID_CHARS:])
+            return None
+        head = _COOKIE_HEAD.match(content.text)  # Another release with the same key may have made the cookie.
+        return None if head is None else _Session(head[1], head[2], Token(content.text[head.end() :]))
 
     def _end(self, request: Request) -> None:
-        if session_id := self._read_cookie(request)[0]:
-            self._ended.add(session_id)
+        if (session := self._read_cookie(request)) is not None:
+            self._ended.add(session.id)
 
     async def sign_in(self, request: Request) -> Response:
         token, next_url = _read_form(await request.body())
@@ -111,7 +128,7 @@ class Sessions:
             message = "The bank does not accept this token. Check that you copied all of it."
             return sign_in_form(request, next_url, message if is_wrong else str(error), status_of(error))
         self._end(request)  # The new cookie replaces that of an earlier sign-in, which could then never be ended.
-        cookie = self._cipher.encrypt(f"{secrets.token_hex(_ID_CHARS // 2)} {token.text}".encode()).decode()
+        cookie = self._cipher.encrypt(f"{secrets.token_hex(16)} {_user_of(request)} {token.text}".encode()).decode()
         return with_cookie(request, next_url, _cookie_name(request), cookie)
 
     async def sign_out(self, request: Request) -> Response:
@@ -159,13 +176,18 @@ def is_own_origin(request: Request) -> bool:
     return request.headers.get("origin") in (f"https://{host}", f"{request.scope['scheme']}://{host}")
 
 
+def _user_of(request: Request) -> str:
+    person = request.scope.get(PERSON_KEY)
+    return sha256(ascii("" if person is None else person.user).encode()).hexdigest()
+
+
 def _cookie_name(request: Request) -> str:
     """Return the name of the session cookie.
 
     With the port in the name, two consoles on one host do not end each other's sessions.
     """
     port = re.search(r":([0-9]{1,5})\Z", request.headers.get("host", ""))
-    return f"bankd_session_{port[1]}" if port else "bankd_session"
+    return f"{SESSION_COOKIE}_{port[1]}" if port else SESSION_COOKIE
 
 
 def with_cookie(request: Request, next_url: str, name: str, value: str, kept_s: int | None = None) -> Response:

@@ -81,7 +81,7 @@ async def transaction(visit: Visit) -> Values:
         "refusals": refusals_page,
         **await done_values(visit, lambda leg: (leg.reverses or leg.hold) in own_ids),
         "refundable": await _refundable_ids(visit, payment, follow_ups),
-        "releasable": [hold.id for hold in holds if hold and await is_offered(visit, Release(hold))],
+        "releasable": await _releasable_ids(visit, payment, legs),
         "accounts": await _readable_accounts(visit, [leg.source for leg in legs if leg.source and not leg.target]),
     }
 
@@ -211,6 +211,13 @@ async def _refundable_ids(visit: Visit, payment: Payment, follow_ups: Sequence[P
     captures = [one for one in follow_ups if any(leg.kind is LegKind.CAPTURE for leg in one.transaction.legs)]
     refunds = [Refund(one.transaction) for one in (payment, *captures)]
     return [refund.subject_id for refund in refunds if await is_offered(visit, refund)]
+
+
+async def _releasable_ids(visit: Visit, payment: Payment, legs: Sequence[Transfer]) -> list[str]:
+    """Return the ids that get a button for a release: one for each hold or reservation that these legs have placed."""
+    releases = (Release.of(payment, leg.tx_id) for leg in legs if leg.tx_id in payment.holds)
+    by_id = {release.subject_id: release for release in releases}
+    return [subject_id for subject_id, release in by_id.items() if await is_offered(visit, release)]
 
 
 async def _late_captures(bank: BankClient, payment: Payment) -> list[Transfer]:

@@ -6,6 +6,7 @@ import re
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from datetime import date
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
@@ -15,7 +16,7 @@ from bankd.client import NO_FLOOR, BankClient, Transaction, legs
 from bankd.errors import Code, OutcomeUnknown, Refusal, Unavailable
 from bankd.types import TransferStatus
 from tests.web.conftest import TOKENS, secured_node
-from tests.web.console.browsing import HOME, console, follow, links, sign_in, text_of
+from tests.web.console.browsing import HOME, console, follow, lines, links, sign_in, text_of
 
 ACCOUNTS = ("ann", "bob", "shop", "cafe", "fees")
 STAFF = {
@@ -261,6 +262,41 @@ def test_released_hold_shows_its_late_capture_and_refunds_it(bank, web):
     assert balances(bank) == PAID
 
 
+def test_reservation_is_released_as_a_whole(bank, web):
+    bank.reserve(["ann", "bob"], "cafe", 70_00, tx_id="job")
+    bank.submit([legs.hold("bob", "cafe", 1_00), legs.hold("bob", "shop", 2_00)], tx_id="two")
+    assert buttons(web, "transaction", "job") == ["Release the holds"]
+    assert buttons(web, "transaction", "two") == ["Release two#1", "Release two#2"]
+    for hold in ("job#2", "two#1"):
+        assert "Recorded as" in text_of(confirm(web, preview(web, form_of(web, "release", hold))))
+    assert [hold.id for hold in bank.list_holds()] == ["two#2"]
+
+
+@pytest.mark.parametrize(("purpose", "state"), [("purchase", "partly refunded"), ("fee", "paid")])
+def test_leg_to_an_account_that_got_money_asks_whether_it_is_a_purchase(bank, web, purpose, state):
+    bank.submit([legs.transfer("cards", "bob", 50_00), legs.transfer("bob", "shop", 30_00)], tx_id="topped")
+    form = form_of(web, "refund", "topped")
+    assert 'name="purpose"' in preview(web, form, extent="legs", leg2="30").text
+    confirm(web, preview(web, form, extent="legs", leg2="30", purpose=purpose))
+    assert bank.get_payment("topped").state == state
+
+
+def test_preview_says_what_its_amounts_do_not_show(bank, web):
+    yen = [legs.open(name, currency="JPY", floor=NO_FLOOR) for name in ("fx:yen", "ann:yen")]
+    bank.submit([legs.currency("JPY", exponent=0), *yen])
+    bank.submit(
+        [legs.transfer("ann", "cafe", 1_00), legs.transfer("fx:yen", "ann:yen", 160, currency="JPY")], tx_id="fx"
+    )
+    form = form_of(web, "refund", "fx")
+    assert "Nothing goes back in JPY" in text_of(preview(web, form, extent="legs", leg1="1"))
+    assert "notice" not in preview(web, form, extent="whole").text
+    bank.update_account("ann", spend_until=date(2020, 1, 1))
+    assert "The credit of ann has ended" in text_of(preview(web, form, extent="whole"))
+    web.headers["x-role"] = "manager"
+    stay = ["stay as they are" in preview(web, form_of(web, "freeze", name)).text for name in ("ann", "bob")]
+    assert stay == [True, False]
+
+
 def test_refusal_in_the_preview_has_amounts_as_people_write_them(bank, web):
     bank.update_account("ann", ceiling=61_00)
     words = text_of(preview(web, form_of(web, "refund", "order"), extent="whole"))
@@ -415,7 +451,15 @@ def test_tenant_acts_under_its_token_with_its_id_prefix_and_logs_no_denial(tmp_p
                 web, preview(web, form_of(web, "refund", "cart"), extent="amount", amount="3", payer="cards")
             )
             assert bank.get_transaction(done.url.params["done"]).labels == {"bankd.refund": "payer"}
+            bank.transfer("cards", "acme:till", 7_77, tx_id="rope")
+            bank.transfer("fees", "acme:till", 1, tx_id="other", memo="postcards")
+            bank.transfer("cards", "acme:till", 1, tx_id="cent")
+            found = [
+                [tx_id for tx_id, _ in lines(web.get("/search", params={"q": q}))]
+                for q in ("cards 7.77", "Cards, 0.01")
+            ]
+            assert found == [["rope"], ["cent"]]
             sign_in(web, TOKENS["reader"])
             assert buttons(web, "transaction", "sale") == []
-        assert bank.get_account("acme:till").balance == 5_00
+        assert bank.get_account("acme:till").balance == 5_00 + 7_79
     assert "call=dry_run" not in "".join(path.read_text() for path in tmp_path.rglob("*.log"))

@@ -90,7 +90,8 @@ def test_times_and_days_are_those_of_the_readers_zone(web, zone):
         for back, found in ((-1, []), (0, ["order"]), (1, [])):
             day = local.date() - timedelta(days=back)
             assert [tx_id for tx_id, _ in lines(web.get(f"/payments?from={day}&to={day}"))] == found
-            assert [tx_id for tx_id, _ in lines(web.get(f"/search?q=21.60 {day}"))] == found
+            for typed in (day, f"{day.day} {day:%b %Y}"):
+                assert [tx_id for tx_id, _ in lines(web.get(f"/search?q=21.60 {typed}"))] == found
         assert f"<option selected>{zone}" in web.get("/time-zone").text
     finally:
         web.cookies.clear()

@@ -29,6 +29,7 @@ from bankd.client.toolkit.past import read_background
 from bankd.client.toolkit.reads import changes_of
 from bankd.errors import IdConflict, NotAllowed
 from bankd.types import ID_BYTES_MAX, LEGS_MAX, LINEARIZABLE, MEMO_BYTES_MAX, ReadMode, Reason
+from bankd.web.clients import WRITES_NOT_ALLOWED
 from bankd.web.console import notation
 from bankd.web.console.page import LOOK_S, Values, Visit
 from bankd.web.console.rendering import link
@@ -51,6 +52,7 @@ class Draft:
 
     legs: Sequence[Leg]
     labels: Mapping[str, TextLike] | None = None
+    cautions: Sequence[str] = ()  # consequences that the amounts of the preview do not show
 
 
 class Action(Protocol):
@@ -100,7 +102,7 @@ async def show(read: ReadAction, visit: Visit) -> Values | Response:
     tx_id = visit.text("tx_id")
     if not tx_id:
         if not await is_offered(visit, action):
-            return _values(action, "unavailable")
+            return _values(action, "unavailable", problem="" if visit.may_write else WRITES_NOT_ALLOWED.message)
         return _redirect(action.name, id=action.subject_id, tx_id=await _next_id(visit, action))
     if (ended := await _why_ended(visit, action, tx_id)) is not None:
         return ended
@@ -112,7 +114,7 @@ async def confirm(read: ReadAction, visit: Visit) -> Values | Response:
     action = await read(visit)
     tx_id, shown = visit.text("tx_id"), visit.text("shown")
     try:
-        request = await _request_of(visit, action, tx_id)
+        request, _ = await _request_of(visit, action, tx_id)
         is_as_shown = _fingerprint(await _dry_run(visit, request)) == shown
         problem = "" if is_as_shown else "The preview no longer fits."
     except Unfit as error:
@@ -165,13 +167,17 @@ async def done_values(visit: Visit, concerns: Callable[[Transfer], bool]) -> Val
 
 async def _preview(visit: Visit, action: Action, tx_id: str) -> Values:
     try:
-        outcome = await _dry_run(visit, await _request_of(visit, action, tx_id))
+        request, cautions = await _request_of(visit, action, tx_id)
+        outcome = await _dry_run(visit, request)
     except Unfit as error:
         return _values(action, "form", problem=str(error), missing_field=error.missing_field)
-    return _values(action, "preview", outcome=outcome, changes=changes_of(outcome), shown=_fingerprint(outcome))
+    return _values(
+        action, "preview", outcome=outcome, changes=changes_of(outcome), cautions=cautions, shown=_fingerprint(outcome)
+    )
 
 
-async def _request_of(visit: Visit, action: Action, tx_id: str) -> TransactionRequest:
+async def _request_of(visit: Visit, action: Action, tx_id: str) -> tuple[TransactionRequest, Sequence[str]]:
+    """Return the write that the form asks for, and its cautions. Raises Unfit."""
     reason = " ".join(visit.text("reason").split())
     if not reason:
         raise Unfit("Give a reason.")
@@ -180,7 +186,7 @@ async def _request_of(visit: Visit, action: Action, tx_id: str) -> TransactionRe
     draft = await action.draft(visit)
     if not draft.legs:
         raise Unfit(f"There is nothing to {action.name}.")
-    return TransactionRequest(draft.legs, tx_id, reason, labels=draft.labels)
+    return TransactionRequest(draft.legs, tx_id, reason, labels=draft.labels), draft.cautions
 
 
 async def _dry_run(visit: Visit, request: TransactionRequest) -> Transaction:

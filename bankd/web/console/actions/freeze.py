@@ -43,7 +43,11 @@ class Freeze:
 
     async def draft(self, visit: Visit) -> Draft:
         if self.name == "freeze":
-            return Draft([*self.samples])
+            below = f"{self.subject_id}:"
+            others = await visit.bank.list_accounts(prefix=below, limit=1) if visit.may_read(below) else ()
+            return Draft(
+                [*self.samples], cautions=[f"The accounts that begin with {below} stay as they are."] if others else ()
+            )
         return Draft([legs.update(self.subject_id, state=await self._state_before(visit.bank))])
 
     async def _state_before(self, bank: BankClient) -> AccountState:

@@ -4,13 +4,15 @@ The client's rule works out the legs (client/rules/refunds/). Where it would hav
 turns that refusal into a question of the form.
 """
 
-from collections.abc import Iterable, Sequence
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, Self
 
 import attrs
 
 from bankd.base.text.money_text import parse_money
 from bankd.client import Leg, Transaction, Transfer, legs
+from bankd.client.rules.refunds import label
 from bankd.client.rules.refunds.arguments import Refund as Arguments
 from bankd.client.rules.rows import has_all_legs
 from bankd.client.rules.totals import add_up, is_charge, is_refundable
@@ -93,9 +95,36 @@ class Refund:
 
     async def draft(self, visit: Visit) -> Draft:
         try:
-            return Draft(*await draft_refund(visit.bank, self.payment, self._arguments(visit)))
+            planned, labels = await draft_refund(visit.bank, self.payment, self._arguments(visit))
         except (InvalidArgument, InvalidReversal, NotAllowed) as error:
             raise Unfit(self._explain(error), "bearer" if error.reason in _QUESTIONS else "") from None
+        gains = Counter[str]()
+        for leg in planned:
+            gains[leg.target] += leg.amount
+            gains[leg.source] -= leg.amount
+        recipients = [*+gains]
+        if visit.text("extent") == "legs" and self._is_for_purchase(visit, recipients):
+            labels = label.added_to(labels)
+        return Draft(planned, labels, [*await _ended_credits(visit, recipients), *self._other_currencies(planned)])
+
+    def _is_for_purchase(self, visit: Visit, recipients: Sequence[str]) -> bool:
+        """Ask what legs cannot tell, if a recipient got more in the payment than it paid (rules/refunds/label.py)."""
+        all_sums = add_up(self.charges)
+        in_doubt = [name for name in recipients if any(sums.change(name) > 0 for sums in all_sums)]
+        if not in_doubt or len(all_sums) > 1:  # In an exchange, everyone gets one currency.
+            return False
+        if visit.text("purpose") not in ("purchase", "fee"):
+            raise Unfit(f"{in_doubt[0]} also got money in this payment. Choose what it gets back.", "purpose")
+        return visit.text("purpose") == "purchase"
+
+    def _other_currencies(self, planned: Sequence[Leg]) -> Iterator[str]:
+        reversed_ids = {leg.values["reverses"] for leg in planned}
+        returned = {leg.currency for leg in self.left if leg.tx_id in reversed_ids}
+        for code in sorted({leg.currency for leg in self.left} - returned):
+            yield (
+                f"Nothing goes back in {code or 'the default currency'}. If this payment was an exchange, the customer "
+                "keeps what it bought, and the exchange account pays for the refund."
+            )
 
     def _arguments(self, visit: Visit) -> Arguments:
         """Return what the form's fields ask of the rule. Raises Unfit."""
@@ -134,6 +163,13 @@ class Refund:
             leg = next((leg for leg in self.charges if leg.tx_id == known["reverses"]), self.charges[0])
             return f"Only {notation.money(leg, error.left)} of {known['reverses']} is left for this refund."
         return f"This cannot be refunded: {error}."
+
+
+async def _ended_credits(visit: Visit, recipients: Sequence[str]) -> list[str]:
+    accounts = [await visit.bank.get_account(name) for name in recipients if visit.may_read(name)]
+    return [
+        f"The credit of {one.account} has ended, so it cannot spend what it gets." for one in accounts if one.expired
+    ]
 
 
 def _minor_units(text: str, leg: Transfer) -> int:
