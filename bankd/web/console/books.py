@@ -227,6 +227,8 @@ async def _selection(visit: Visit) -> tuple[Mapping[str, Sequence[str]] | None, 
     - Any other name, as in `below=Income`, selects the class with its subclasses, or the sections in `_SECTIONS`.
     """
     if customer := visit.text("customer"):
+        if customer.endswith("*"):
+            raise ValueError("a trial balance cannot select an account whose id ends in *, which is its wildcard")
         return {customer: [customer, f"{customer}:*"]}, customer
     name = visit.text("class") or visit.text("below")
     if not name:

@@ -56,6 +56,8 @@ class Days:
         first = read_day(visit, "from") or day_in_start_month.replace(day=1)
         last = last or next_month(first) - _DAY
         check_order(first, last)
+        if visit.whole("at_index") == 0:
+            raise ValueError("at_index must be a log index, which is 1 or more")
         return cls(first, last, zone, "time" if visit.text("by") == "time" else "value-date", visit.whole("at_index"))
 
     @property

@@ -18,7 +18,7 @@ LINES_MAX: Final = 50_000  # A report is kept in memory. `bankctl` prints one of
 # such as R counts only beside a space, because R-1042 and RM44 are more likely ids than rand and ringgit.
 _LETTERS: Final = "|".join(filter(str.isalpha, SIGNS))
 _SYMBOL: Final = "|".join(["CHF", *(re.escape(sign) for sign in SIGNS if not (sign.isascii() and sign.isalpha()))])
-_NUMBER: Final = r"(?:\d+(?:[.,']\d{3})*(?:[.,]\d*)?|[.,]\d+)(?:[eE][+-]?\d+)?"
+_NUMBER: Final = r"(?:\d+(?:[.,']\d{3})*(?:[.,]\d*)?|[.,]\d+)(?:\s*+[eE]\s*+[+-]?\d+)?"
 _PADDING: Final = r"[\s()+-]*+"
 _AMOUNT: Final = re.compile(
     rf"{_PADDING}(?:{_SYMBOL}|(?:{_LETTERS})\.?\s)?{_PADDING}{_NUMBER}"
@@ -31,9 +31,9 @@ _WEEKDAY: Final = r"(?:(?:mon|tues?|wed(?:nes)?|thu(?:rs)?|fri|sat(?:ur)?|sun)(?
 _DATE: Final = (
     rf"(?:\d{{1,4}}[-/.]\d\d?[-/.]\d{{1,4}}|\d\d?[-/]\d\d?|(?:\d\d?[-. ]*)?{_MONTH}[-., ]*\d{{1,4}}(?:,? \d{{4}})?)"
 )
-_TIME: Final = r"(?:\d+(?::\d\d?){1,2}(?:[.,]\d+)?(?: ?[ap]m)?|\d\d?[- ]?[ap]m)"
+_TIME: Final = r"(?:\(?\d+(?:(?::\d\d?){1,2}(?:[.,]\d+)?:?|:)(?: ?[ap]m)?\)?|\d\d?[- ]?[ap]m)"
 _MOMENT: Final = re.compile(
-    rf"(?:{_WEEKDAY},? ?)?{_DATE}(?:[-, ]*{_WEEKDAY}|[ t]{_TIME})?|{_TIME}|true|false", re.IGNORECASE
+    rf"(?:{_WEEKDAY},? ?)?{_DATE}(?:[-, ]*{_WEEKDAY}|(?: ++|t){_TIME})?|{_TIME}|true|false", re.IGNORECASE
 )
 
 

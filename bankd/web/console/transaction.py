@@ -11,9 +11,10 @@ import anyio
 import attrs
 
 from bankd.client import Account, BankClient, Hold, Payment, PaymentState, Transfer
-from bankd.client.rules.lines import PaymentConditions, captures_of, charges_of
+from bankd.client.rules.lines import PaymentConditions, captures_of, charges_of, holds_of
 from bankd.client.rules.party import WHOLE_BANK
-from bankd.client.rules.totals import add_up, has_moved
+from bankd.client.rules.rows import transaction_id
+from bankd.client.rules.totals import add_up, has_moved, is_refundable
 from bankd.client.toolkit.causes import NOTHING_KNOWN
 from bankd.client.toolkit.past import read_background, read_balance_after
 from bankd.client.toolkit.reads import NodeReads, find_late_captures
@@ -80,7 +81,7 @@ async def transaction(visit: Visit) -> Values:
         "has_more_follow_ups": has_more,
         "refusals": refusals_page,
         **await done_values(visit, lambda leg: (leg.reverses or leg.hold) in own_ids),
-        "refundable": await _refundable_ids(visit, payment, follow_ups),
+        "refundable": await _refundable_ids(visit, payment, legs, late),
         "releasable": await _releasable_ids(visit, payment, legs),
         "accounts": await _readable_accounts(visit, [leg.source for leg in legs if leg.source and not leg.target]),
     }
@@ -206,11 +207,17 @@ async def _refused_follow_ups(visit: Visit, payment: Payment, start: str) -> Fou
     return await find_payments(visit.bank, wanted, start, account=account)
 
 
-async def _refundable_ids(visit: Visit, payment: Payment, follow_ups: Sequence[Payment]) -> list[str]:
-    """Return the ids of the transactions that get a button for a refund: this one, and the captures of its holds."""
-    captures = [one for one in follow_ups if any(leg.kind is LegKind.CAPTURE for leg in one.transaction.legs)]
-    refunds = [Refund(one.transaction) for one in (payment, *captures)]
-    return [refund.subject_id for refund in refunds if await is_offered(visit, refund)]
+async def _refundable_ids(
+    visit: Visit, payment: Payment, legs: Sequence[Transfer], late: Sequence[Transfer]
+) -> list[str]:
+    """Return the ids that get a button for a refund: the payment's, and those of the captures of these legs' holds."""
+    if not visit.may_write:
+        return []
+    holds = holds_of(legs, payment.holds)
+    captures = filter(is_refundable, [*captures_of(holds), *(row for row in late if row.named_hold in holds)])
+    ids = [tx_id for tx_id in dict.fromkeys(map(transaction_id, captures)) if tx_id != payment.transaction.tx_id]
+    later = [await visit.bank.get_transaction(tx_id) for tx_id in ids[:FOLLOW_UPS_MAX]]
+    return [one.tx_id for one in (payment.transaction, *later) if one and await is_offered(visit, Refund(one))]
 
 
 async def _releasable_ids(visit: Visit, payment: Payment, legs: Sequence[Transfer]) -> list[str]:

@@ -5,8 +5,10 @@ from random import Random
 
 import pytest
 
+from bankd import open_bank
 from bankd.client import NO_FLOOR, SyncBankClient, legs
 from bankd.client.payments import late_captures, row_source
+from bankd.client.payments.node_reads import NodeReads
 from bankd.client.rules.lines import KINDS_BY_STATE
 from bankd.server.auth.callers import TOKEN_BYTES, hash_token, make_token
 from tests.web.conftest import secured_node
@@ -83,7 +85,11 @@ def test_a_period_has_the_payments_of_the_whole_list_that_were_recorded_in_it(cl
         monkeypatch.setattr(row_source, "FIRST_STEP_EARLIER_ROWS", 1)
     if seed >= 2:  # The period is then the shortest list of late captures. It is the second of four.
         race = late_captures._race
-        monkeypatch.setattr(late_captures, "_race", lambda node, all_: race(node, all_[1:2] if all_[3:] else all_))
+
+        def with_the_period_first(node, all_, cost_max=None):
+            return race(node, [] if cost_max else all_[1:2] if all_[3:] else all_)
+
+        monkeypatch.setattr(late_captures, "_race", with_the_period_first)
     day, night, tenant = clients
     random = Random(seed)
     times_ns = write_purchases([day, night], random)
@@ -106,3 +112,32 @@ def test_an_undo_by_caller_leaves_the_capture_of_a_hold_that_the_caller_placed_b
     assert {line.tx_id for line in day.iter_payments(caller="night", since=since)} == {"bill", "mistake"}
     plan = day.plan_undo(caller="night", since=since, holds=True)
     assert ([line.tx_id for line in plan.payments], plan.left_out) == (["mistake"], ())
+
+
+@pytest.fixture
+def bank():
+    with open_bank(":memory:") as bank:
+        bank.submit([legs.open(name, floor=NO_FLOOR) for name in ("ann", "bob", "shop", "cafe")])
+        for source, target in (("ann", "shop"), ("bob", "cafe")):
+            bank.submit([legs.hold(source, target, 500)], tx_id=source, reference="x")
+            bank.release(source)
+        yield bank
+
+
+def test_small_pages_of_a_period_have_each_late_capture_once(bank):
+    times = [bank.capture("ann", 100, beyond_hold=True, tx_id=tx_id).time_ns for tx_id in ("c1", "c2", "after")]
+    found, token = [], ""
+    while token or not found:
+        page = bank.list_payments(reference="x", since=times[0], until=times[2], limit=1, page_token=token)
+        found, token = [*found, *(payment.tx_id for payment in page.payments)], page.next_page_token
+    assert found == ["c2", "c1"]
+
+
+def test_search_does_not_read_the_large_batches_that_others_have_refunded_in_its_period(bank, monkeypatch):
+    for number in range(20):
+        bank.submit([legs.transfer("shop", "cafe", 1)] * 1000, tx_id=f"batch{number}")
+    since = min(bank.reverse(f"batch{number}#1").time_ns for number in range(20))
+    calls, run = [], NodeReads.run
+    monkeypatch.setattr(NodeReads, "run", lambda node, call: calls.append(call) or run(node, call))
+    assert bank.list_payments(reference="x", since=since).payments == ()
+    assert len(calls) < 15

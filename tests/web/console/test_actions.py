@@ -258,8 +258,17 @@ def test_released_hold_shows_its_late_capture_and_refunds_it(bank, web):
     bank.capture("taxi", 48_00, beyond_hold=True, tx_id="bill")
     page = web.get("/transaction?id=taxi")
     assert re.search("48.00 was captured after the hold had ended.* What followed .* bill", text_of(page))
+    assert [tx_id for tx_id, _ in lines(web.get("/payments?show=released&to=2200-01-01"))] == ["taxi"]
     confirm(web, preview(web, str(follow(web, page, "Refund").url), extent="whole"))
     assert balances(bank) == PAID
+
+
+def test_each_page_of_a_batch_of_holds_refunds_its_own_captures(bank, web):
+    bank.submit([legs.hold("bob", "cafe", 1)] * 27, tx_id="batch")
+    for number in (1, 26, 27):
+        bank.capture(f"batch#{number}", tx_id=f"cap{number}")
+    offered = [text for _, text in links(web.get("/transaction?id=batch&page=25")) if text.startswith("Refund")]
+    assert offered == ["Refund cap26", "Refund cap27"]
 
 
 def test_reservation_is_released_as_a_whole(bank, web):

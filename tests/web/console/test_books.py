@@ -79,7 +79,7 @@ def test_a_page_of_a_statement_reads_only_the_holds_of_its_lines(web, bank, monk
 
 
 CONVERTED = ["(5)", "50%", "$5", "2026-11-05T10:00:00", "5 €", "CHF 5", "5-", "5 ", "5 pm", "Thu 11/5/2026", " true"]
-CONVERTED += ["4000:1", "Nov 5, 2026 10:00 AM", "R$ 5", "5 kr"]
+CONVERTED += ["4000:1", "Nov 5, 2026 10:00 AM", "R$ 5", "5 kr", "1 E5", "12:", "(10:30)", "11/30/2026  10:00"]
 KEPT = ["1042", "Rent 5", "INV-8", "t1", "7#2", "May", "50% off", "01a29594-2207-7dcf-953c-15a64d9fbe88"]
 KEPT += ["maria:1", "R-1042", "RM-44", "R1", "sat-1", "Monthly 11/2026", "2026-000123", "EUR-1", "5 EUR"]
 

@@ -111,6 +111,8 @@ def test_zone_that_does_not_exist_means_utc(web):
         ("/holds?account=ann&prefix=a", 'name="prefix" value="a"'),
         ("/statement?id=ann&from=2020-01-01", 'name="from" value="2020-01-01"'),
         ("/statement.csv?id=ann&timezone=europe/zurich", 'name="timezone" value="europe/zurich"'),
+        ("/statement?id=ann&at_index=0", 'name="id" value="ann"'),
+        ("/turnover?customer=c*", 'name="customer" value="c*"'),
         ("/turnover?timezone=Mars", 'name="timezone" value="Mars"'),
         ("/balance-sheet?currency=XYZ", 'name="currency" value="XYZ"'),
     ],
