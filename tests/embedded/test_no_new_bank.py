@@ -109,8 +109,8 @@ def test_application_does_not_replace_a_bank_that_is_lost_before_its_first_reque
 
 @pytest.mark.slow
 def test_worker_that_starts_after_the_bank_is_lost_makes_none(folder, monkeypatch):
-    of_workers = {}
-    monkeypatch.setattr(serve, "serve", lambda arguments, *_, **__: of_workers.update(arguments))
+    of_workers = []
+    monkeypatch.setattr(serve, "serve", lambda options, *_, **__: of_workers.append(options))
     assert main(["web", str(folder), "--allow-writes", "--listen", free_address()]) == 0
     shutil.rmtree(folder)
-    assert_write_finds_no_bank(create_app(**of_workers), folder)
+    assert_write_finds_no_bank(of_workers[0].build(), folder)

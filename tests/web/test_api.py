@@ -17,6 +17,9 @@ from bankd.types import REVERSALS_MAX
 from bankd.web import create_app, places
 from bankd.web.api import operations
 from bankd.web.api.openapi import EXAMPLES, document
+from bankd.web.app import build_app
+from bankd.web.console.session import Sessions
+from bankd.web.roles import Person
 from tests.web.checked_api import CHART, JSON, OPERATIONS, PAYMENT, api_of, without_moments
 from tests.web.conftest import TOKENS
 from tests.web.everyone import READERS, WRITERS
@@ -24,7 +27,8 @@ from tests.web.everyone import READERS, WRITERS
 
 @pytest.fixture
 def empty():
-    yield from api_of(create_app(":memory:", **WRITERS, chart=CHART, timeout_s=60))
+    """A new bank as `bankd web --allow-writes` serves it, which records no caller."""
+    yield from api_of(build_app(":memory:", Person(may_write=True), Sessions(None), (), CHART, True, timeout_s=60))
 
 
 def with_accounts(api):

@@ -221,7 +221,7 @@ def test_workers_serve_tls_and_end_with_their_parent(tmp_path):
 @pytest.mark.slow
 def test_servers_share_a_session_key_only_if_they_are_given_one(start, monkeypatch):
     keys = []
-    monkeypatch.setattr(serve, "serve", lambda arguments, *_, **__: keys.append(arguments["session_key"]))
+    monkeypatch.setattr(serve, "serve", lambda options, *_, **__: keys.append(options.session_key))
     start("{secured}")
     start("{secured}")
     monkeypatch.setenv("BANKD_WEB_SESSION_KEY", "k" * 32 + "\n")

@@ -9,6 +9,7 @@ from bankd.errors import BankError, Code, Refusal
 from bankd.web import clients, create_app
 from bankd.web.clients import Clients
 from bankd.web.guard import BODY_BYTES_MAX
+from bankd.web.roles import Person
 from tests.client.fake_server import FakeServer
 from tests.web.conftest import TOKENS
 from tests.web.everyone import READERS
@@ -16,10 +17,17 @@ from tests.web.everyone import READERS
 pytestmark = pytest.mark.slow
 
 
-async def reason_of(lender, token="", writes=False, not_owner=None):
+PEOPLE = {None: clients.BANK_UNPROTECTED, "read": Person(may_write=False), "write": Person(may_write=True)}
+
+
+def lender_of(url):
+    return Clients(url, {}, serves_without_token=False)
+
+
+async def reason_of(lender, token="", writes=False, person=PEOPLE[None]):
     try:
-        async with lender.use(Token(token), writes=writes, not_owner=not_owner) as bank:
-            await bank.list_accounts()
+        async with lender.use(Token(token), person, writes=writes) as lent:
+            await lent.bank.list_accounts()
     except BankError as error:
         return error.reason
     return "OK"
@@ -31,18 +39,18 @@ async def reason_of(lender, token="", writes=False, not_owner=None):
     [(None, ["BANK_UNPROTECTED"] * 2), ("read", ["OK", "WRITES_NOT_ALLOWED"]), ("write", ["OK", "OK"])],
 )
 async def test_a_bank_without_tokens_is_served_only_as_far_as_allowed(open_url, anonymous, reasons, token):
-    lender = Clients(open_url, anonymous, {})
-    assert [await reason_of(lender, token, writes) for writes in (False, True)] == reasons
+    lender = lender_of(open_url)
+    assert [await reason_of(lender, token, writes, PEOPLE[anonymous]) for writes in (False, True)] == reasons
     await lender.aclose()
 
 
 @pytest.mark.parametrize("anonymous", [None, "read", "write"])
 async def test_a_bank_with_tokens_decides_by_itself(secured_url, anonymous):
-    lender = Clients(secured_url, anonymous, {})
+    lender = lender_of(secured_url)
     for token in ("", "made-up", "a b", "x" * 9000):
-        assert await reason_of(lender, token, writes=True) == "UNAUTHENTICATED"
+        assert await reason_of(lender, token, True, PEOPLE[anonymous]) == "UNAUTHENTICATED"
     for token in TOKENS.values():
-        assert await reason_of(lender, token, writes=True) == "OK"
+        assert await reason_of(lender, token, True, PEOPLE[anonymous]) == "OK"
     await lender.aclose()
 
 
@@ -50,9 +58,9 @@ async def test_another_user_gets_no_anonymous_access_but_may_use_a_token(open_ur
     not_owner = Refusal(Code.PERMISSION_DENIED, "NOT_OWNER", "")
     expected = {open_url: ["NOT_OWNER"] * 3, secured_url: ["UNAUTHENTICATED", "UNAUTHENTICATED", "OK"]}
     for url, reasons in expected.items():
-        lender = Clients(url, "write", {})
+        lender = lender_of(url)
         tokens = ("", "made-up", TOKENS["reader"])
-        assert [await reason_of(lender, token, not_owner=not_owner) for token in tokens] == reasons
+        assert [await reason_of(lender, token, person=not_owner) for token in tokens] == reasons
         await lender.aclose()
 
 
@@ -60,7 +68,7 @@ async def test_another_user_gets_no_anonymous_access_but_may_use_a_token(open_ur
 async def test_a_token_is_served_only_while_the_nodes_have_tokens(required):
     with FakeServer() as node:
         node.restart_with_tokens({b"valid"}, required=required)
-        lender = Clients(f"bank://{node.address}", None, {})
+        lender = lender_of(f"bank://{node.address}")
         reasons = [await reason_of(lender, token) for token in ("", "made-up", "valid")]
         assert reasons == ["UNAUTHENTICATED", "UNAUTHENTICATED", "OK"]
         node.restart_with_tokens(None)
@@ -72,14 +80,14 @@ async def test_a_token_is_served_only_while_the_nodes_have_tokens(required):
 
 async def test_a_new_token_takes_the_place_of_an_unused_one_only(secured_url, monkeypatch):
     monkeypatch.setattr(clients, "CLIENTS_MAX", 1)
-    lender = Clients(secured_url, None, {})
-    async with lender.use(Token(TOKENS["admin"])) as first:
+    lender = lender_of(secured_url)
+    async with lender.use(Token(TOKENS["admin"]), PEOPLE[None]) as first:
         assert await reason_of(lender, TOKENS["reader"]) == "OVERLOADED"
     assert await reason_of(lender, "made-up") == "UNAUTHENTICATED"
-    await first.list_accounts()
+    await first.bank.list_accounts()
     assert await reason_of(lender, TOKENS["reader"]) == "OK"
     with pytest.raises(BankError, match="closed"):
-        await first.list_accounts()
+        await first.bank.list_accounts()
     await lender.aclose()
 
 
@@ -87,8 +95,8 @@ async def test_a_new_token_takes_the_place_of_an_unused_one_only(secured_url, mo
     ("bank", "arguments", "message"),
     [
         (":memory:", {}, "pass roles="),
-        (":memory:", {"anonymous": True}, "anonymous must be"),
-        (":memory:", {"anonymous": "read", "allowed_hosts": "bank.example"}, "must be a list"),
+        (":memory:", {"roles": True}, "roles must map"),
+        (":memory:", {**READERS, "allowed_hosts": "bank.example"}, "must be a list"),
         ("bank://127.0.0.1:1", {"token": "t"}, "takes no token"),
         ("bank://127.0.0.1:1?ca=a&certificate=b&key=c", {}, "takes no certificate"),
     ],
