@@ -57,7 +57,7 @@ def create_app(
         it allows a token that owns every account except `@opening`, so "admin" allows everything. If the bank has
         tokens, the token decides instead. A bank without tokens is refused without `roles`.
       caller: a function like those, which returns the name to record on each row. Any role that writes needs it.
-        It also ties a sign-in with a token to that user.
+        It also ties a sign-in with a token to that user, so it is called for a reader who signs in.
       allowed_hosts: the names under which the application is reached, besides IP addresses and localhost. "*" allows
         every name.
       chart: a chart of accounts, or its file. The balance sheet and the income statement need it.

@@ -4,6 +4,7 @@ This server only passes the role and the name on. The node enforces the role wit
 (server/auth/roles.py), and records the name.
 """
 
+import re
 from collections.abc import Awaitable, Callable, Mapping
 from inspect import isawaitable, iscoroutinefunction
 from typing import Final
@@ -26,7 +27,6 @@ WRITING_ROLES: Final = ("admin", "manager", "teller")
 ROLES: Final = (*WRITING_ROLES, "operator", "reader")  # A person who has several gets the first.
 
 PERSON_KEY: Final = "bankd.person"  # in a request's scope: its `Person`
-SESSION_COOKIE: Final = "bankd_session"  # how the name of the console's cookie begins
 HOST_APP_KEY: Final = "bankd.host_app"  # in a request's scope: the application in which this one is mounted
 _PUBLIC_PATHS: Final = (
     "/livez",
@@ -84,7 +84,7 @@ class Roles:
 
     async def _user_of_reader(self, request: Request) -> str:
         """A reader needs no name, but its sign-in with a token must not pass to the browser's next user."""
-        has_sign_in = own_path(request.scope) == "/sign-in" or SESSION_COOKIE in request.headers.get("cookie", "")
+        has_sign_in = own_path(request.scope) == "/sign-in" or session_cookie_name(request) in request.cookies
         return str(await _ask(self.caller, request)) if has_sign_in and self.caller is not None else ""
 
     async def _name_of(self, request: Request) -> str:
@@ -124,6 +124,15 @@ class Admission:
             except HTTPException as error:  # The host refuses in its own way, perhaps with a redirect to its sign-in.
                 return await (await http_exception_handler(request, error))(scope, receive, send)
         await self.app(scope, receive, send)
+
+
+def session_cookie_name(request: Request) -> str:
+    """Return the name of the console's session cookie.
+
+    With the port in the name, two consoles on one host do not end each other's sessions.
+    """
+    port = re.search(r":([0-9]{1,5})\Z", request.headers.get("host", ""))
+    return f"bankd_session_{port[1]}" if port else "bankd_session"
 
 
 def own_path(scope: Scope) -> str:

@@ -227,6 +227,8 @@ def test_next_user_of_a_browser_does_not_inherit_a_sign_in(tmp_path):
         http.post("/bank/sign-in", data={"token": TOKENS["admin"]}, headers=nora)
         statuses = [http.get("/bank/", headers=user).status_code for user in (nora, rita, nora | {"x-roles": "teller"})]
         assert statuses == [200, 401, 200]
+        split = [*nora.items(), ("cookie", "sid=1"), ("cookie", f"bankd_session={http.cookies['bankd_session']}")]
+        assert http.get("/bank/", headers=split).status_code == 200  # as HTTP/2 may send cookies
         of_other_process = http.get("/bank/", headers=nora | {"cookie": "bankd_session=abc"})
         assert ("session_key" in of_other_process.text, "session_key" in http.get("/bank/", headers=rita).text) == (
             True,

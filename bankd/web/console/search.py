@@ -20,7 +20,7 @@ from starlette.datastructures import QueryParams
 from bankd.base.text.currency_signs import is_known_sign, split_signs
 from bankd.client import Account, Payment, PaymentState
 from bankd.errors import InvalidArgument, NotAllowed
-from bankd.types import OPENING_ACCOUNT
+from bankd.types import ID_BYTES_MAX, OPENING_ACCOUNT
 from bankd.web.console import notation
 from bankd.web.console.amounts import Amount, names_currency
 from bankd.web.console.days import split_day
@@ -332,7 +332,7 @@ class _Results:
             query = {parameter: owner, **wanted}
             time_share = TOTALS_SHARE / (len(owners) * len(searches))
             await self._search_payments(f"{description} for {owner}", query, day, time_share)
-        if self.visit.readable and not owners:
+        if self.visit.readable and not owners and len(typed.encode()) <= ID_BYTES_MAX:
             return await self._search_counterparty(typed, searches, day)
         if named.next:
             others = attrs.evolve(named, rows=[])

@@ -25,7 +25,7 @@ from bankd.errors import BankError, Code
 from bankd.web.clients import client_for
 from bankd.web.console.rendering import render
 from bankd.web.problems import status_of
-from bankd.web.roles import PERSON_KEY, SESSION_COOKIE
+from bankd.web.roles import PERSON_KEY, session_cookie_name
 
 KEY_CHARS_MIN: Final = 32
 SESSION_S: Final = 12 * 3600  # a long working day
@@ -100,10 +100,14 @@ class Sessions:
 
     def why_signed_out(self, request: Request) -> str:
         """Return a hint for the sign-in form if the browser has a cookie that this process cannot read."""
-        return _UNREADABLE if request.cookies.get(_cookie_name(request)) and self._read_cookie(request) is None else ""
+        return (
+            _UNREADABLE
+            if request.cookies.get(session_cookie_name(request)) and self._read_cookie(request) is None
+            else ""
+        )
 
     def _read_cookie(self, request: Request) -> _Session | None:
-        name = _cookie_name(request)
+        name = session_cookie_name(request)
         try:
             content = Token(self._cipher.decrypt(request.cookies.get(name, "").encode(), SESSION_S).decode())
         except InvalidToken:
@@ -129,13 +133,13 @@ class Sessions:
             return sign_in_form(request, next_url, message if is_wrong else str(error), status_of(error))
         self._end(request)  # The new cookie replaces that of an earlier sign-in, which could then never be ended.
         cookie = self._cipher.encrypt(f"{secrets.token_hex(16)} {_user_of(request)} {token.text}".encode()).decode()
-        return with_cookie(request, next_url, _cookie_name(request), cookie)
+        return with_cookie(request, next_url, session_cookie_name(request), cookie)
 
     async def sign_out(self, request: Request) -> Response:
         if not is_own_origin(request):
             return sign_in_form(request, "./", OTHER_ORIGIN, 403)
         self._end(request)
-        return with_cookie(request, "./", _cookie_name(request), "")
+        return with_cookie(request, "./", session_cookie_name(request), "")
 
 
 def sign_in_form(request: Request, then: str = "", message: str = "", status: int = 401) -> Response:
@@ -179,15 +183,6 @@ def is_own_origin(request: Request) -> bool:
 def _user_of(request: Request) -> str:
     person = request.scope.get(PERSON_KEY)
     return sha256(ascii("" if person is None else person.user).encode()).hexdigest()
-
-
-def _cookie_name(request: Request) -> str:
-    """Return the name of the session cookie.
-
-    With the port in the name, two consoles on one host do not end each other's sessions.
-    """
-    port = re.search(r":([0-9]{1,5})\Z", request.headers.get("host", ""))
-    return f"{SESSION_COOKIE}_{port[1]}" if port else SESSION_COOKIE
 
 
 def with_cookie(request: Request, next_url: str, name: str, value: str, kept_s: int | None = None) -> Response:

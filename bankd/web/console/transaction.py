@@ -17,7 +17,7 @@ from bankd.client.rules.rows import transaction_id
 from bankd.client.rules.totals import add_up, has_moved, is_refundable
 from bankd.client.toolkit.causes import NOTHING_KNOWN
 from bankd.client.toolkit.past import read_background, read_balance_after
-from bankd.client.toolkit.reads import NodeReads, find_late_captures
+from bankd.client.toolkit.reads import NodeReads, find_late_captures, find_late_charges
 from bankd.errors import AccountNotFound, BankError
 from bankd.types import LINEARIZABLE, NO_FLOOR, HoldState, LegKind
 from bankd.web.console.actions.flow import done_values, is_offered
@@ -48,8 +48,8 @@ async def transaction(visit: Visit) -> Values:
     # A leg that places a hold has the hold's id. A leg that acts on a hold names it in `hold`.
     hold_ids = dict.fromkeys(leg.tx_id if leg.tx_id in payment.holds else leg.hold for leg in legs)
     holds = [payment.holds.get(hold_id) or await bank.get_hold(hold_id) for hold_id in hold_ids if hold_id]
-    late = await _late_captures(bank, payment)
-    follow_ups, has_more = await _follow_ups(bank, payment, late)
+    late, settlements = await _late_rows(bank, payment)
+    follow_ups, has_more = await _follow_ups(bank, payment, [*late, *settlements])
     refusals_page = await _refused_follow_ups(visit, payment, start=visit.text("refusals"))
     refused_follow_ups = [*map(_with_all_legs, refusals_page.rows)]
     chains = chains_of(recorded.legs)  # A chain is a run of legs that pay one amount together.
@@ -61,6 +61,8 @@ async def transaction(visit: Visit) -> Values:
     total, heading_notes = _heading(payment)
     if late:
         heading_notes.append(f"{total_text(add_up(late))} was captured after the hold had ended")
+    if settlements:
+        heading_notes.append("it was settled after it had expired (see What followed)")
     return {
         "payment": payment,
         "transaction": recorded,
@@ -82,7 +84,7 @@ async def transaction(visit: Visit) -> Values:
         "refusals": refusals_page,
         **await done_values(visit, lambda leg: (leg.reverses or leg.hold) in own_ids),
         "refundable": await _refundable_ids(visit, payment, legs, late),
-        "releasable": await _releasable_ids(visit, payment, legs),
+        "releasable": await _releasable_ids(visit, payment, filter(None, holds)),
         "accounts": await _readable_accounts(visit, [leg.source for leg in legs if leg.source and not leg.target]),
     }
 
@@ -213,25 +215,37 @@ async def _refundable_ids(
     """Return the ids that get a button for a refund: the payment's, and those of the captures of these legs' holds."""
     if not visit.may_write:
         return []
-    holds = holds_of(legs, payment.holds)
-    captures = filter(is_refundable, [*captures_of(holds), *(row for row in late if row.named_hold in holds)])
+    holds, leg_ids = holds_of(legs, payment.holds), {leg.tx_id for leg in legs}
+    captures = filter(is_refundable, [*captures_of(holds), *(row for row in late if row.named_hold in leg_ids)])
     ids = [tx_id for tx_id in dict.fromkeys(map(transaction_id, captures)) if tx_id != payment.transaction.tx_id]
     later = [await visit.bank.get_transaction(tx_id) for tx_id in ids[:FOLLOW_UPS_MAX]]
     return [one.tx_id for one in (payment.transaction, *later) if one and await is_offered(visit, Refund(one))]
 
 
-async def _releasable_ids(visit: Visit, payment: Payment, legs: Sequence[Transfer]) -> list[str]:
-    """Return the ids that get a button for a release: one for each hold or reservation that these legs have placed."""
-    releases = (Release.of(payment, leg.tx_id) for leg in legs if leg.tx_id in payment.holds)
-    by_id = {release.subject_id: release for release in releases}
-    return [subject_id for subject_id, release in by_id.items() if await is_offered(visit, release)]
+async def _releasable_ids(visit: Visit, payment: Payment, holds: Iterable[Hold]) -> list[str]:
+    """Return the ids that get a button for a release: one for each open hold or reservation that the page shows."""
+    releases = {}
+    for hold in holds:
+        if visit.may_write and hold.held:
+            placing = payment if hold.id in payment.holds else await visit.bank.get_payment(hold.id)
+            if placing is not None and hold.id in placing.holds:
+                release = Release.of(visit, placing, hold.id)
+                releases[release.subject_id] = release
+    return [subject_id for subject_id, release in releases.items() if await is_offered(visit, release)]
 
 
-async def _late_captures(bank: BankClient, payment: Payment) -> list[Transfer]:
-    """Return the captures that came after a hold of the payment had ended. The hold itself does not know of them."""
-    ended = [hold.rows[0] for hold in payment.holds.values() if hold.state is not HoldState.OPEN]
+async def _late_rows(bank: BankClient, payment: Payment) -> tuple[list[Transfer], list[Transfer]]:
+    """Return what was charged after a hold of the payment had ended. The hold itself does not know of that.
+
+    The first list has the captures. The second has a leg of each `settle` that paid by transfers instead.
+    """
+    # A hold that found nothing to reserve is not in `holds`, but can still get a late capture.
+    states = {hold.id: hold.state for hold in payment.holds.values()}
+    placing = [leg for leg in payment.transaction.legs if leg.ok and leg.kind is LegKind.HOLD]
+    ended = [leg for leg in placing if states.get(leg.tx_id) is not HoldState.OPEN]
+    expired = [leg for leg in placing if states.get(leg.tx_id) in (HoldState.EXPIRED, HoldState.DUE)]
     node = NodeReads(bank, LINEARIZABLE, lambda: HISTORY_S)
-    return await find_late_captures(node, ended, first_pages_only=True) if ended else []
+    return await find_late_captures(node, ended, first_pages_only=True), await find_late_charges(node, expired)
 
 
 async def _readable_accounts(visit: Visit, names: Iterable[str]) -> dict[str, Account]:

@@ -6,7 +6,7 @@ import re
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from datetime import date
+from datetime import date, timedelta
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
@@ -15,6 +15,7 @@ from bankd import SyncBankClient, open_bank
 from bankd.client import NO_FLOOR, BankClient, Transaction, legs
 from bankd.errors import Code, OutcomeUnknown, Refusal, Unavailable
 from bankd.types import TransferStatus
+from tests.waiting import wait_until
 from tests.web.conftest import TOKENS, secured_node
 from tests.web.console.browsing import HOME, console, follow, lines, links, sign_in, text_of
 
@@ -271,6 +272,36 @@ def test_each_page_of_a_batch_of_holds_refunds_its_own_captures(bank, web):
     assert offered == ["Refund cap26", "Refund cap27"]
 
 
+@pytest.mark.parametrize(
+    ("force", "words"), [(True, "70.00 was captured after"), (False, "settled after it had expired")]
+)
+def test_expired_reservation_shows_its_late_settlement(bank, web, force, words):
+    sources, amount = (["ann", "cafe"], 60_00) if force else (["ann", "bob"], 70_00)
+    bank.reserve(sources, "shop", amount, tx_id="job", expires_in=timedelta(milliseconds=1))
+    wait_until("it has expired", lambda: bank.get_hold("job#1").state == "expired")
+    bank.settle("job", 70_00, beyond_hold=True, force=force, tx_id="bill")
+    assert re.search(f"{words}.* What followed .*bill", text_of(web.get("/transaction?id=job")))
+
+
+def test_page_of_a_partial_capture_releases_the_rest(bank, web):
+    bank.capture(bank.hold("bob", "cafe", 50_00, tx_id="tab"), 10_00, final=False, tx_id="round")
+    assert buttons(web, "transaction", "round") == ["Release the hold", "Refund"]
+
+
+def test_purchase_and_fee_in_doubt_need_separate_refunds(bank, web):
+    moves = [("cards", "bob", 50_00), ("bob", "shop", 30_00), ("shop", "fees", 3_00)]
+    bank.submit([legs.transfer(*move) for move in moves], tx_id="topped")
+    asked = preview(web, form_of(web, "refund", "topped"), extent="legs", leg2="1", leg3="3", purpose="purchase")
+    assert "Refund each of them separately" in text_of(asked)
+
+
+def test_account_with_the_longest_id_can_be_frozen(bank, web):
+    bank.create_account("x" * 128)
+    web.headers["x-role"] = "manager"
+    confirm(web, preview(web, form_of(web, "freeze", "x" * 128)))
+    assert bank.get_account("x" * 128).state == "frozen"
+
+
 def test_reservation_is_released_as_a_whole(bank, web):
     bank.reserve(["ann", "bob"], "cafe", 70_00, tx_id="job")
     bank.submit([legs.hold("bob", "cafe", 1_00), legs.hold("bob", "shop", 2_00)], tx_id="two")
@@ -468,6 +499,13 @@ def test_tenant_acts_under_its_token_with_its_id_prefix_and_logs_no_denial(tmp_p
                 for q in ("cards 7.77", "Cards, 0.01")
             ]
             assert found == [["rope"], ["cent"]]
+            assert web.get("/search", params={"q": "x" * 300 + " 7.77"}).status_code == 200
+            bank.reserve(["fees", "cards"], "acme:till", 50_00, tx_id="job")
+            form = form_of(web, "release", "job#2")
+            assert "Choose which holds" in text_of(preview(web, form))
+            assert text_of(preview(web, form, extent="one")).count("can spend again") == 1
+            confirm(web, preview(web, form, extent="all"))
+            assert list(bank.list_holds()) == []
             sign_in(web, TOKENS["reader"])
             assert buttons(web, "transaction", "sale") == []
         assert bank.get_account("acme:till").balance == 5_00 + 7_79

@@ -6,7 +6,7 @@ from typing import Self
 import attrs
 
 from bankd.client import Account, BankClient, Leg, legs
-from bankd.types import OPENING_ACCOUNT, AccountState, LegKind
+from bankd.types import ID_BYTES_MAX, OPENING_ACCOUNT, AccountState, LegKind
 from bankd.web.console.actions.flow import Draft
 from bankd.web.console.page import HISTORY_S, Visit
 
@@ -44,7 +44,8 @@ class Freeze:
     async def draft(self, visit: Visit) -> Draft:
         if self.name == "freeze":
             below = f"{self.subject_id}:"
-            others = await visit.bank.list_accounts(prefix=below, limit=1) if visit.may_read(below) else ()
+            is_listable = visit.may_read(below) and len(below.encode()) <= ID_BYTES_MAX
+            others = await visit.bank.list_accounts(prefix=below, limit=1) if is_listable else ()
             return Draft(
                 [*self.samples], cautions=[f"The accounts that begin with {below} stay as they are."] if others else ()
             )

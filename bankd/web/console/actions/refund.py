@@ -113,6 +113,10 @@ class Refund:
         in_doubt = [name for name in recipients if any(sums.change(name) > 0 for sums in all_sums)]
         if not in_doubt or len(all_sums) > 1:  # In an exchange, everyone gets one currency.
             return False
+        if in_doubt[1:]:  # The answer is recorded for the whole refund.
+            raise Unfit(
+                f"{in_doubt[0]} and {in_doubt[1]} also got money in this payment. Refund each of them separately."
+            )
         if visit.text("purpose") not in ("purchase", "fee"):
             raise Unfit(f"{in_doubt[0]} also got money in this payment. Choose what it gets back.", "purpose")
         return visit.text("purpose") == "purchase"
