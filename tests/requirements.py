@@ -23,7 +23,7 @@ from tests.markers import HEAVY, LONG, QUICK, long_marks
 # The packages that `make setup` installs, and `make test` does not. `make test-newest` has only the first set.
 LARGE_PACKAGES = {
     "alembic", "duckdb", "gevent", "gunicorn", "httpx", "jedi", "mypy", "openapi_python_client", "pandas", "polars",
-    "pyarrow", "schemathesis", "selenium", "uv",
+    "pyarrow", "schemathesis", "selenium", "uv", "websocket",
 }  # fmt: skip
 POSTGRES_DRIVERS = {"asyncpg", "psycopg2"}
 SETUP_ONLY = LARGE_PACKAGES | POSTGRES_DRIVERS

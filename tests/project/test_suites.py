@@ -147,7 +147,8 @@ def test_each_package_that_make_test_lacks_is_hidden(group, hidden):
     lines = tomllib.loads((ROOT / "pyproject.toml").read_text())["dependency-groups"][group]
     names = {Requirement(line).name for line in lines if isinstance(line, str)}
     names -= {"coverage", "types-protobuf"}  # The first also measures quick runs, and the second has no module.
-    assert {name.removesuffix("-binary").replace("-", "_") for name in names} == hidden
+    modules = {"psycopg2-binary": "psycopg2", "websocket-client": "websocket"}
+    assert {modules.get(name, name.replace("-", "_")) for name in names} == hidden
 
 
 @pytest.mark.slow

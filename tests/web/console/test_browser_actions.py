@@ -5,7 +5,7 @@ from contextlib import closing, nullcontext
 
 import attrs
 import pytest
-import websocket  # comes with Selenium
+import websocket
 from selenium.webdriver.common.by import By
 from selenium.webdriver.support.select import Select
 
