@@ -45,6 +45,7 @@ from bankd.node_errors import (
     OutOfMemory,
     UnknownEntryVersion,
 )
+from bankd.node_errors import MustInstall as MustInstall
 from bankd.node_errors import MustJoin as MustJoin
 from bankd.node_errors import MustRefill as MustRefill
 from bankd.node_errors import MustRestart as MustRestart
@@ -194,6 +195,11 @@ def _limit_use(metadata: Mapping[str, str]) -> LimitUse | None:
     return LimitUse(limit, int(metadata["used_amount"]), int(metadata["used_count"]), int(metadata["resets_ns"]))
 
 
+def says_replaced(refusal: Refusal) -> bool:
+    """Return whether a call has failed, or its outcome is unknown, because another instance has taken the bank over."""
+    return refusal.metadata.get(BACKUP_CAUSE_KEY, refusal.reason).partition(":")[0] == Reason.BANK_REPLACED
+
+
 @json_result
 class BankError(Error):
     """A call of a client failed. The message is for people.
@@ -239,8 +245,7 @@ class BankError(Error):
 
     @property
     def is_bank_replaced(self) -> bool:
-        cause = self.metadata.get(BACKUP_CAUSE_KEY, self.refusal.reason)
-        return cause.partition(":")[0] == Reason.BANK_REPLACED
+        return says_replaced(self.refusal)
 
     def to_dict(self) -> Json:
         """Return the error ready for JSON, in the shape of `bankctl -o json`."""
@@ -568,6 +573,14 @@ class OutcomeUnknown(BankError):
     @property
     def tx_id(self) -> str:
         return self.metadata.get("client_tx_id", "")
+
+
+class ReplacedUnavailable(Unavailable, BankReplaced):  # type: ignore[override]
+    """A call of a replaced instance that took no effect. Catch one of the two base classes."""
+
+
+class ReplacedOutcomeUnknown(OutcomeUnknown, BankReplaced):  # type: ignore[override]
+    """A write of a replaced instance that the archive may have. Catch one of the two base classes."""
 
 
 class NotAllowed(BankError):

@@ -18,10 +18,9 @@ second another name. The logs of both begin at the same index.
 
 import secrets
 import time
-from collections.abc import Callable, Iterable, Mapping
-from contextlib import closing, suppress
+from collections.abc import Callable
+from contextlib import closing
 from functools import partial
-from itertools import chain
 from pathlib import Path
 
 import attrs
@@ -29,29 +28,24 @@ import attrs
 from bankd.base.config import Config
 from bankd.core.ledger.frozen import FrozenState
 from bankd.core.raft.messages import Configuration
-from bankd.errors import ConfigInvalid, FileUnusable
+from bankd.errors import ConfigInvalid
 from bankd.storage.archive import objects
 from bankd.storage.archive.fetching import in_mebibytes
 from bankd.storage.files.damage import SnapshotDamaged
 from bankd.storage.files.disk import Disk, OsDisk
-from bankd.storage.files.file_names import HISTORY, IDS_SUFFIX, INDEX_SEGMENT, RESTORE_TIME
+from bankd.storage.files.file_names import HISTORY, RESTORE_TIME
 from bankd.storage.files.framed_file import replace_file
 from bankd.storage.files.identity import Identity
 from bankd.storage.files.shipper_files import has_archive, note_archive
-from bankd.storage.install_data_dir import create_data_dir
-from bankd.storage.log.wal import Wal, WalOptions
-from bankd.storage.peer_starts import PeerStarts
 from bankd.storage.replica.account_totals import AccountTotals, add_up_accounts
-from bankd.storage.replica.backup_history import BackupFile, BackupHistory
-from bankd.storage.replica.files import open_read_only, open_snapshot, read_state
-from bankd.storage.replica.history_reads import Readers
-from bankd.storage.replica.start import begin_log_after, cluster_id_of, wal_options
+from bankd.storage.replica.backup_history import BackupHistory
+from bankd.storage.replica.files import open_snapshot, read_state
+from bankd.storage.replica.seeded_dir import create_with_state
+from bankd.storage.replica.start import cluster_id_of, wal_options
 from bankd.storage.snapshots.format import SnapshotHeader
 from bankd.storage.snapshots.reader import SnapshotReader
-from bankd.storage.snapshots.store import SnapshotStore
-from bankd.types import INDEX_STEP, ClusterId, DirectoryId, LogIndex, NodeId, Report, Start, no_report
+from bankd.types import INDEX_STEP, ClusterId, DirectoryId, LogIndex, Report, no_report
 from bankd.wire.entries import encode_configuration
-from bankd.wire.snapshots.rows import with_index
 
 Check = Callable[[SnapshotReader, FrozenState], None]  # gets a verified backup and its state, and raises to refuse it
 
@@ -147,8 +141,9 @@ def restore(
         backup_folder = backup.path.parent
         # The id index is beside the backup, or in ../hist if the backup is part of a copied data directory.
         ids_from = backup_folder, backup_folder.parent / HISTORY
+        index, chunks = base_index_after(header.index), backup.chunks()
         create_with_state(
-            disk, path, identity, header, backup.chunks(), options, history, ids_from, before_usable=before_usable
+            disk, path, identity, header, index, chunks, options, history, ids_from, before_usable=before_usable
         )
     return NewNode(identity, header, backup.header.cluster_id, accounts, transfers, add_up_accounts(frozen))
 
@@ -157,61 +152,6 @@ def _identity(config: Config, origin: bytes, directory_id: int) -> Identity:
     cluster = config.cluster
     cluster_id = cluster_id_of(cluster.name, list(cluster.bootstrap), origin)
     return Identity(cluster.name, cluster_id, config.node.id, DirectoryId(directory_id), origin)
-
-
-def create_with_state(
-    disk: Disk,
-    path: Path,
-    identity: Identity,
-    header: SnapshotHeader,
-    chunks: Iterable[bytes],
-    options: WalOptions,
-    history: Readers,
-    ids_from: Iterable[Path],
-    peers: Mapping[NodeId, Start] | None = None,
-    before_usable: Callable[[LogIndex], None] = lambda base_index: None,
-) -> None:
-    """Make a data directory for a new cluster from the snapshot of an old one.
-
-    Its log begins after the snapshot, and holds no vote.
-
-    `history` opens the history files that the header lists, which hold the oldest transfers. `ids_from` are directories
-    that may have the id index of these files, which finds a transfer by its id. Without an index, the first start takes
-    some 20 s for 10 million transfers. `peers` has the last known start of other nodes (storage/peer_starts.py).
-
-    Raises as `create_data_dir`, and SnapshotDamaged.
-    """
-    base_index = base_index_after(header.index)
-
-    def fill(wal_dir: Path, snapshot_dir: Path) -> None:
-        store = SnapshotStore.open(disk, snapshot_dir, header.cluster_id)
-        for file in header.files:
-            store.history.copy(file, history.reader(file))
-        # Copying the index is optional, because the first start rebuilds what is missing.
-        for segment in _segments_in(ids_from) if header.files else ():
-            with suppress(FileUnusable, SnapshotDamaged), closing(open_read_only(segment)) as source:
-                store.history.copy_segment(segment.name, BackupFile(segment, source))
-        writer = store.begin(attrs.evolve(header, index=base_index))
-        # The first chunk also contains the log index, which must match the new header.
-        remaining_chunks = iter(chunks)
-        for chunk in chain([with_index(next(remaining_chunks), base_index)], remaining_chunks):
-            writer.add(chunk)
-        snapshot = writer.seal()
-        disk.mkdir(wal_dir)
-        Wal.create(disk, wal_dir, identity, options)
-        wal, recovered = Wal.open(disk, wal_dir, identity, options)
-        with closing(wal):
-            begin_log_after(snapshot, wal, recovered)
-        PeerStarts(disk, path).note(peers or {})
-        before_usable(base_index)
-
-    create_data_dir(disk, path, identity, fill)
-
-
-def _segments_in(directories: Iterable[Path]) -> list[Path]:
-    """Return the segments of the id index that a node has made. A start uses those that fit its history files."""
-    found = [path for directory in directories for path in sorted(directory.glob(f"*{IDS_SUFFIX}"))]
-    return [path for path in found if INDEX_SEGMENT.fullmatch(path.name)]
 
 
 def base_index_after(index: LogIndex) -> LogIndex:

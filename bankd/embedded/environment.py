@@ -38,7 +38,7 @@ from bankd.server.process.descriptors import FILES_WANTED
 from bankd.server.process.memory import Memory, read_memory
 from bankd.server.process.service_manager import ServiceManager
 from bankd.storage.files.disk import Disk, OsDisk, OsFile
-from bankd.storage.files.file_names import META, META_RESTORING
+from bankd.storage.files.file_names import FETCHED, META, META_RESTORING
 from bankd.storage.files.lock import OsLock
 from bankd.storage.replica.start import Opened
 
@@ -106,7 +106,8 @@ def lacks_bank(folder: Path) -> bool:
     try:
         (folder / META).stat()
     except OSError as error:
-        return isinstance(error, FileNotFoundError) and not os.path.lexists(folder / META_RESTORING)
+        coming = folder / META_RESTORING, folder / FETCHED / META, folder / META  # The second becomes the third.
+        return isinstance(error, FileNotFoundError) and not any(map(os.path.lexists, coming))
     return False
 
 

@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Final
+from weakref import WeakSet
 
 import attrs
 import trio
@@ -97,6 +98,11 @@ class FolderListener(trio.abc.Listener[Transport]):
         self._file: os.stat_result | None = None  # the file that `_socket` is bound to
         # The folder at the time of `listen`, to detect that it was replaced.
         self._directory: os.stat_result | None = None
+        self._accepted: WeakSet[trio.socket.SocketType] = WeakSet()
+
+    @property
+    def has_clients(self) -> bool:
+        return any(connection.fileno() >= 0 for connection in self._accepted)
 
     def listen(self) -> None:
         """Create the socket. The caller holds the folder's lock.
@@ -120,7 +126,8 @@ class FolderListener(trio.abc.Listener[Transport]):
                     await trio.lowlevel.wait_readable(self._socket)
             self._on_wake()
             if (connection := self._accept_now()) is not None:
-                return TcpTransport(trio.SocketStream(trio.socket.from_stdlib_socket(connection)))
+                self._accepted.add(accepted := trio.socket.from_stdlib_socket(connection))
+                return TcpTransport(trio.SocketStream(accepted))
             self._replace_if_deleted()
 
     async def aclose(self) -> None:

@@ -25,11 +25,11 @@ from bankd.embedded.acknowledged import Acknowledged
 from bankd.embedded.environment import FolderDisk
 from bankd.embedded.folder_socket import why_no_socket
 from bankd.errors import DataDirForeign, DataDirLocked, DataDirUnusable, DiskFailed
+from bankd.storage.fetched_data_dir import coming_identity
 from bankd.storage.files.disk import OsDisk
 from bankd.storage.files.file_names import LOCK, META, SERVER, WAL
 from bankd.storage.files.identity import Identity
 from bankd.storage.files.lock import OsLock
-from bankd.storage.install_data_dir import read_identity
 
 ROOT: Final = 0  # the user id of root
 
@@ -112,7 +112,7 @@ class HostDisk(FolderDisk):
 def _identity_in(folder: Path) -> Identity:
     """Return which bank a folder holds. Raises NodeError if it holds none, or cannot be read."""
     try:
-        identity = read_identity(OsDisk(), folder) if os.path.isdir(folder) else None
+        identity = coming_identity(OsDisk(), folder) if os.path.isdir(folder) else None
     except DiskFailed as error:
         raise DataDirUnusable(f"the data directory cannot be used: {error}") from error
     if identity is None:

@@ -61,6 +61,16 @@ class ManagedNode(Protocol):
     def host_start(self) -> int:
         """The number of the node's start that this process has last reached, or 0."""
 
+    @property
+    def config(self) -> Config:
+        """The configuration with which this process would run the node."""
+
+    def end_writes(self) -> bool:
+        """Make the node refuse new writes before it is closed, and wait for those that have begun.
+
+        Return False, and do nothing, if the bank goes on in another process without a new claim of its archive.
+        """
+
     def open(self) -> None:
         """Start the node unless it is open, and wait until it takes calls. Raises as `wait_ready`."""
         try:
@@ -118,6 +128,7 @@ class EmbeddedNode(ManagedNode):
     ) -> None:
         identity = identity_if_any(folder)
         config = configure(folder, listen, settings, cluster, identity)
+        self._config = config
         self._may_create = create and identity is None
         self.address = config.listen.advertise  # Without `listen` it is only a name.
         self.clock_ns = clock_ns
@@ -171,10 +182,12 @@ class EmbeddedNode(ManagedNode):
     def host_start(self) -> int:
         return 0 if self._run is None else self._run.start_number
 
-    def end_writes(self) -> None:
-        """Refuse new writes until the node is opened again, and wait for those that have begun."""
-        if self._run is not None:
-            self._run.end_writes()
+    @property
+    def config(self) -> Config:
+        return self._config
+
+    def end_writes(self) -> bool:
+        return self._run is not None and self._run.end_writes()
 
     def raise_failure(self) -> None:
         """Raise the error with which the node has ended, if there was one."""

@@ -125,6 +125,9 @@ class Run:
         self.is_stopped = False  # whether `stop` was called; the thread may still be running
         self._ready_or_ended = _Flag()
         self._writes_ended = _Flag()
+        self._has_ended_writes = False
+        self._folder_listener: FolderListener | None = None
+        self._companion = trio.CancelScope()  # of the task that accompanies the present `Node`
         self._ended = _Flag()
         # The error that ended the thread; None while it runs, and after a clean stop.
         self.failure: BaseException | None = None
@@ -194,16 +197,17 @@ class Run:
         except trio.Cancelled, trio.RunFinishedError:
             self.wait_ended()
 
-    def end_writes(self) -> None:
-        """Make the node refuse new writes, and wait until it has answered the others. It still answers reads."""
+    def end_writes(self) -> bool:
+        """Do `ManagedNode.end_writes`. The node still answers reads."""
         # Under `forks.guard`, waiting could deadlock, as in `wait_ended`.
         if self._node is None or self._trio_token is None or not self.is_ours or forks.holds_guard():
-            return
+            return False
         with suppress(trio.RunFinishedError):
             self._trio_token.run_sync_soon(self._end_of_writes_asked.set)
         if self._inbox is not None:
             self._inbox.stop_lingering()
         self._writes_ended.wait()
+        return self._has_ended_writes
 
     def stop(self) -> None:
         """Ask the node to finish its work and to end. A forked child leaves its parent's node alone."""
@@ -280,6 +284,7 @@ class Run:
             if self._folder is not None and is_shared and HAS_UNIX_SOCKETS:
                 listener = FolderListener(self._folder, self._ready, partial(self._hand_over_if_claimed, self._folder))
                 stack.callback(listener.close)
+                self._folder_listener = listener
                 environment = also_listening(environment, listener, self._config.listen.address)
             await self._serve_in(environment)
 
@@ -320,15 +325,21 @@ class Run:
         shutdown.set()
 
     async def _accompany(self, node: Node) -> None:
-        await self._report_ready(node)
-        await self._end_writes_when_asked(node)
+        self._companion.cancel()  # After a restart within the process, it would keep the old ledger in memory.
+        with trio.CancelScope() as self._companion:
+            await self._report_ready(node)
+            await self._end_writes_when_asked(node)
 
     async def _end_writes_when_asked(self, node: Node) -> None:
         await self._end_of_writes_asked.wait()
-        node.write_gate.close(SHUTTING_DOWN)
-        with trio.move_on_after(END_OF_WRITES_S_MAX):
-            # This begins with a read, which the replica gets after all writes that have passed the gate.
-            await _wait_until(node, lambda: not node.replica.has_waiting_writes)
+        is_used_by_others = self._folder_listener is not None and self._folder_listener.has_clients
+        if node.backup_mode.takes_turns or not is_used_by_others:
+            node.write_gate.close(SHUTTING_DOWN)
+            self._has_ended_writes = True
+            with trio.move_on_after(END_OF_WRITES_S_MAX):
+                # This begins with a read, which the replica gets after all writes that have passed the gate.
+                await _wait_until(node, lambda: not node.replica.has_waiting_writes)
+                node.backup_gate.is_closed = node.is_only_voter() and not node.replica.has_waiting_writes
         self._writes_ended.set()
 
     async def _report_ready(self, node: Node) -> None:
@@ -362,12 +373,12 @@ async def _wait_until(node: Node, is_reached: Callable[[], bool]) -> None:
 def _is_up_to_date(node: Node, time_ns: int) -> bool:
     """Whether the latest change of the cluster version is committed, and no hold is waiting to be expired.
 
-    Due holds are ignored if the node cannot expire them: it is short of disk space or memory, or refuses writes because
-    another copy of the bank has replaced it.
+    Due holds are ignored if the node cannot expire them: it is short of disk space or memory, is a standby, or refuses
+    writes because another copy of the bank has replaced it.
     """
     raft = node.replica.raft
     expiry_ns = node.replica.ledger.next_expiry_ns
-    can_expire = not node.resources.short_of and node.write_gate.replaced is None
+    can_expire = not node.resources.short_of and node.write_gate.replaced is None and not node.backup_gate.follows
     is_due = expiry_ns is not None and expiry_ns <= time_ns and can_expire
     return raft.committed_version == raft.configuration.version and not is_due
 

@@ -24,6 +24,7 @@ from typing import Final
 
 import attrs
 
+from bankd.base.config import Config
 from bankd.base.system.file_errors import explain
 from bankd.base.system.os_process import user_id
 from bankd.client.drivers.clocks import real_monotonic, time_of_day_ns
@@ -172,6 +173,11 @@ class SharedNode(ManagedNode):
             self._bank = _NotOpen.CLOSED  # This comes last, so that a `stop` after Ctrl-C still finds the bank.
             return run
 
+    def end_writes(self) -> bool:
+        with forks.guard:
+            run = self._live_run()
+        return run is not None and run.end_writes()
+
     def _stop_hosting(self) -> Run | None:
         host = self._host
         if not isinstance(host, _OwnAttempt):
@@ -237,7 +243,12 @@ class SharedNode(ManagedNode):
     def client_features(self) -> int:
         if not self.backup_wait:
             return Feature.NO_BACKUP_WAIT
-        return Feature.CHOOSES_BACKUP_WAIT | (Feature.READS_STALE if self.reads_stale else 0)
+        takes_turns = Feature.TAKES_TURNS if self.archive else 0
+        return Feature.CHOOSES_BACKUP_WAIT | takes_turns | (Feature.READS_STALE if self.reads_stale else 0)
+
+    @property
+    def config(self) -> Config:
+        return self._configure(identity_if_any(self._folder))
 
     @property
     def host_start(self) -> int:

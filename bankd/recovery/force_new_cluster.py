@@ -26,7 +26,7 @@ from typing import Final
 
 import attrs
 
-from bankd.backup.new_cluster import base_index_after, create_with_state
+from bankd.backup.new_cluster import base_index_after
 from bankd.base.config import Config
 from bankd.base.terminal.output import show, show_outcome, warn_ignored
 from bankd.base.terminal.terminal import confirm
@@ -49,6 +49,7 @@ from bankd.storage.install_data_dir import finish_replacement, replaced_path
 from bankd.storage.log.damaged_log import find_end_of_log_set_aside
 from bankd.storage.peer_starts import PeerStarts
 from bankd.storage.replica.history_reads import HistoryFiles
+from bankd.storage.replica.seeded_dir import create_with_state
 from bankd.storage.replica.start import wal_options
 from bankd.storage.snapshots.format import SnapshotHeader
 from bankd.types import ClusterId, DirectoryId, LogIndex, NodeId, Reason, Start, Term
@@ -252,7 +253,8 @@ def create_cluster(survivor: Survivor, config: Config, disk: Disk, new_u64: Call
     options = wal_options(config, new_u64)
     source = survivor.history.source
     ids_from = (path / HISTORY,)  # Copy the index of transfer ids from here, so that the node need not rebuild it.
-    create_with_state(disk, path / NEXT, identity, header, blocks, options, source, ids_from, peers=known_peers)
+    index = base_index_after(header.index)
+    create_with_state(disk, path / NEXT, identity, header, index, blocks, options, source, ids_from, peers=known_peers)
     finish_replacement(disk, path)
     return identity
 

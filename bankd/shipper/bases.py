@@ -31,6 +31,10 @@ from bankd.storage.replica.jobs import Work, io_step
 # A new base is due after this many rows, log objects or nanoseconds. These limits bound the time of a restore.
 BASE_ROWS: Final = 1_000_000
 BASE_OBJECTS: Final = 10_000
+# An instance reads the log objects after the base at each start on an empty disk. So its base is due sooner: after
+# INSTANCE_OBJECTS, or after one for each BASE_BYTES_PER_OBJECT of the last base if that is more.
+INSTANCE_OBJECTS: Final = 300
+BASE_BYTES_PER_OBJECT: Final = 20_000
 BASE_AGE_NS: Final = 86_400 * 10**9
 
 
@@ -69,7 +73,10 @@ class BaseSaver:
         at_base = shipment.at_base
         at_end = shipment.buffer.stored
         is_old = at_end.time_ns - at_base.time_ns >= BASE_AGE_NS and at_end.digest != at_base.digest
-        has_grown = at_end.rows - at_base.rows >= BASE_ROWS or shipment.objects_since_base >= BASE_OBJECTS
+        objects_max = BASE_OBJECTS
+        if shipment.owner is not None:
+            objects_max = min(max(INSTANCE_OBJECTS, shipment.base_bytes // BASE_BYTES_PER_OBJECT), BASE_OBJECTS)
+        has_grown = at_end.rows - at_base.rows >= BASE_ROWS or shipment.objects_since_base >= objects_max
         return at_end.index > shipment.base and (is_old or has_grown)
 
     def save(self, shipment: Shipment | None) -> Work[bool]:
@@ -88,8 +95,7 @@ class BaseSaver:
         self._fetched = None
         if shipment is None or not self.is_due(shipment):
             return False
-        bases = yield from self._catalog.bases(shipment.timeline)
-        shipment.adopt_base(bases)  # Another shipper may have stored a base meanwhile.
+        bases = yield from self._look_for_bases(shipment)  # Another shipper may have stored one meanwhile.
         if not shipment.base or self._must_repair:
             yield from self._fetch(shipment)
         elif not shipment.is_audited:
@@ -100,6 +106,18 @@ class BaseSaver:
         else:
             yield from self._fetch(shipment)
         return True
+
+    def _look_for_bases(self, shipment: Shipment) -> Work[list[int]]:
+        """List the recent bases, and adopt the newest one that the stored log has reached.
+
+        An owner adopts none if there is a later one. It may have slept, and have stored a base again that a prune had
+        deleted. That base would hide the prune from `is_stored`.
+        """
+        is_owner = shipment.owner is not None
+        bases = yield from self._catalog.bases(shipment.timeline, shipment.earlier_base if is_owner else 0)
+        if not is_owner or max(bases, default=0) <= shipment.buffer.stored.index:
+            shipment.adopt_base(bases)
+        return bases
 
     def _audit(self, shipment: Shipment, bases: list[int]) -> Work[None]:
         """Check that earlier shippers have left no hole, since nothing appended after a hole could be restored.
@@ -131,6 +149,9 @@ class BaseSaver:
         except ArchiveDamaged:
             first = None
             shipment.objects_since_base = BASE_OBJECTS  # Make a base due: a restore needs one after the damage.
+        if shipment.owner is not None:
+            name = objects.base_name(shipment.timeline, shipment.base)
+            shipment.base_bytes = (yield from self._catalog.base_bytes(name)) or 0
         shipment.at_base = shipment.buffer.stored if first is None else first.before
 
     def _fetch(self, shipment: Shipment) -> Work[None]:
@@ -189,6 +210,9 @@ class BaseSaver:
             if (yield from self._catalog.create(objects.base_name(shipment.timeline, state.log_index), state.data)):
                 self._counters.bases += 1
                 self._counters.stored_bytes += len(state.data)
-            shipment.adopt_base([state.log_index])
+            if shipment.owner is None:
+                shipment.adopt_base([state.log_index])
+            else:
+                yield from self._look_for_bases(shipment)
         self._fetched = None
         return True

@@ -91,6 +91,7 @@ class ArchiveComparison:
     folder: str  # of the bank; empty for a server
     restored_from: Timeline | None  # the source of `restore_note`, if it was read; only `is_archived` uses this
     has_backup_wait: bool = False  # The bank answers only with what the archive has, and never makes a fork.
+    instance: int = 0  # the id of the node's start, if it takes turns with other instances (ownership.py)
     # The digest of the file that the bank was restored from, if it has not shipped since and its log still shows that.
     file_digest: bytes = UNKNOWN_DIGEST
 

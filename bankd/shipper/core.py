@@ -19,6 +19,9 @@ A caller that waits for its writes to be archived gets a ticket. The next `read`
 applied index. Once the archived log has reached that index, `ship` checks again that no other bank has taken over, and
 confirms the tickets. That takes three round trips to the store: check, put, check.
 
+An embedded bank that waits takes turns with its other instances (ownership.py). While another one owns the archive,
+`ship` follows it (following.py), and there is no shipment.
+
 Invariant: CURRENT is written only after a base, and never points beyond the stored log.
 """
 
@@ -27,26 +30,33 @@ from functools import partial
 from math import inf
 from typing import Final, NamedTuple
 
+import attrs
+
 from bankd.errors import ArchiveDamaged, NodeError
 from bankd.shipper import buffer
 from bankd.shipper.bases import BaseSaver
 from bankd.shipper.buffer import Buffer
 from bankd.shipper.comparison import ArchiveComparison, Relation, relation_of
 from bankd.shipper.evidence import newest_since
+from bankd.shipper.following import Follower, Step
 from bankd.shipper.joining import Joiner
-from bankd.shipper.notes import Notes
-from bankd.shipper.shipment import Counters, Goal, Shipment, is_stored
-from bankd.shipper.source import Clocks, LogSource
+from bankd.shipper.notes import Notes, Position, Tenure
+from bankd.shipper.ownership import GRACE_S, RENEW_S, new_owner, renewal_s
+from bankd.shipper.shipment import Counters, Goal, Shipment, is_base_stored, is_stored
+from bankd.shipper.source import NO_ENTRIES, Clocks, LogSource
+from bankd.shipper.succession import Way
 from bankd.storage.archive import objects
 from bankd.storage.archive.catalog import Catalog
-from bankd.storage.archive.objects import UNKNOWN_DIGEST, Current, LogSummary, Point
+from bankd.storage.archive.objects import UNKNOWN_DIGEST, Current, LogSummary, ObjectMissing, Point
+from bankd.storage.archive.timelines import Timeline
 from bankd.storage.archive.together import together
 from bankd.storage.replica.jobs import Work, io_step
+from bankd.values.backup_tickets import Standing
 
 INTERVAL_S: Final = 1.0
 INTERVAL_S_MIN: Final = 0.1
 INTERVAL_S_MAX: Final = 3600.0
-RENEW_S: Final = 30.0  # between two writes of CURRENT
+REPLACED_S: Final = 1.0  # between two comparisons of an instance that waits for its successor to pay, or to end
 FRESH_S: Final = 1.0  # A shipper that gets the lock so soon after `prepare` does not read the archive again.
 # After a page of this size, read again at once: a bank that writes so fast compacts its log within a second.
 BUSY_PAGE_BYTES: Final = 1 << 20
@@ -69,6 +79,8 @@ class Answer(NamedTuple):
     end: Point | None = None  # the state up to which the log is stored; None: the bank has no account
     conflict: NodeError | None = None
     timeline: int = 0  # the number of the timeline that has the writes; 0 if the shipper has joined none
+    followed_index: int = 0  # The bank is a standby, and has the archive's log up to its end here; else 0.
+    denial: NodeError | None = None  # why that standby may not take over
 
 
 class Shipper:
@@ -78,6 +90,9 @@ class Shipper:
 
     With `repair`, the shipper begins a new timeline. It also replaces damaged history files, and a damaged BANK, the
     object that says whose archive this is.
+
+    `fetch` replaces the bank by a copy from the archive, and blocks. Without it, an instance that has entries which the
+    archive will never get is refused.
     """
 
     def __init__(
@@ -90,16 +105,20 @@ class Shipper:
         interval_s: float = INTERVAL_S,
         *,
         repair: bool = False,
+        fetch: Callable[[int], None] | None = None,
     ) -> None:
         self.shipment: Shipment | None = None  # None until a timeline is joined
         self.counters = Counters()
-        self.joiner = Joiner(source, catalog, clocks, notes, warn, repair)
+        self.joiner = Joiner(source, catalog, clocks, notes, warn, repair, can_fetch=fetch is not None)
+        self.follower: Follower | None = None  # set while the bank is a standby
+        self.is_fetching = False
         self.bases = BaseSaver(source, catalog, clocks, self.counters, repair)
         # The newest state that a restore is known to give. Its index is 0 if the bank has no account yet.
         self.restorable: Point | None = None
         self.lost_ns = 0  # when the archive was last found to have lost that state
         self.answer = Answer(0)  # the latest confirmation, which waiting callers poll
         self.is_prepared = False  # The archive was found to be new, or this bank's.
+        self._fetch = fetch
         self._source = source
         self._catalog = catalog
         self._clocks = clocks
@@ -111,6 +130,7 @@ class Shipper:
         self._prepared: tuple[ArchiveComparison | None, float] = (None, -inf)  # what `prepare` has read, and when
         self._judged_ticket = 0  # the last ticket that was issued before the bank was compared with the archive
         self._dormant_until_s = -inf  # when an idle copy of the bank must be compared with the archive again (`_join`)
+        self._compare_again_s = -inf  # the same for an instance that waits for its successor
 
     def prepare(self) -> Work[bool]:
         """Check that the archive is new or this bank's, without joining a timeline.
@@ -166,9 +186,14 @@ class Shipper:
         # `ship` may have called `skip_to` during the read. The page is then stale.
         if (shipment.buffer.end.index, shipment.buffer.end.digest) != (end.index, end.digest):
             return True
-        if relation_of(end, page) is not Relation.CONTINUES:
+        if not page.instance:
+            shipment.owner = None  # It has answered a write without waiting.
+        # Each start of an instance must claim the archive anew.
+        is_same_start = page.instance == (shipment.owner.id if shipment.owner else 0)
+        if relation_of(end, page) is not Relation.CONTINUES or not is_same_start:
             shipment.has_ended = True
             return False
+        shipment.closed_at = page.applied_index if page.standing == Standing.CLOSED else 0
         shipment.buffer.add(page, asked_ns)
         shipment.read_at_s = asked_s
         # The page covers only the tickets up to `ticket`. Those that were issued during the read need another round.
@@ -190,6 +215,8 @@ class Shipper:
         The timeline is verified before any of these three. If it is damaged, fails that check, or has ended with
         nothing left to do, the shipper leaves it, and the next round joins one again.
         """
+        if self.follower is not None:
+            return (yield from self._follow(self.follower))
         if (shipment := self.shipment) is None:
             return (yield from self._join())
         if shipment.damage is not None:
@@ -202,13 +229,24 @@ class Shipper:
         if shipment.is_behind(position):  # Another shipper of this folder has stored more.
             shipment.skip_to(position)
             self._note_restorable(shipment)
-        ticket = shipment.stored_ticket  # 0 if no ticket is ready to be confirmed
+        is_in_grace = self._clocks.monotonic_s() < shipment.grace_until_s
+        ticket = 0 if is_in_grace else shipment.stored_ticket  # 0 if no ticket is ready to be confirmed
         must_renew = self._is_renewal_due(shipment, ticket)
         must_put = self._is_put_due(shipment)
         if not (ticket or must_renew or must_put):
             if shipment.has_ended:
                 self._drop_shipment()
             return shipment.has_ended
+        # An owner's put after the ticket has shown that no other instance had claimed the archive.
+        if shipment.owner is not None and (ticket > shipment.put_for_ticket if ticket else must_renew):
+            following = yield from self._summary_after(shipment)
+            if following is not None and (following.is_seal or not shipment.is_own(following.owner)):
+                self._drop_shipment()
+                return True
+            if following is not None:  # Another shipper of this folder is ahead, and a claim may follow its objects.
+                ticket, must_renew, must_put = 0, False, bool(shipment.buffer.size_bytes)
+                if not must_put:
+                    return False
         if not (yield from self._verify_timeline(shipment, ticket, must_renew=must_renew, must_put=must_put)):
             self._drop_shipment()
             return True
@@ -219,6 +257,19 @@ class Shipper:
         if must_put:
             yield from self._put(shipment)
         return True
+
+    def _summary_after(self, shipment: Shipment) -> Work[LogSummary | None]:
+        """Return the summary of the log object after the shipment's last one, or None if the name is free.
+
+        A prune frees names, too. So the check for that (`_check_intact`) must come later, and not at the same time.
+        """
+        try:
+            return (yield from self._catalog.summary(shipment.timeline, shipment.buffer.stored.index + 1))
+        except ObjectMissing:
+            return None
+        except ArchiveDamaged as damage:
+            shipment.damage = damage
+            raise
 
     def _drop_shipment(self) -> None:
         """Leave the current timeline, so that the next round of `ship` joins one again.
@@ -232,10 +283,12 @@ class Shipper:
         """Check that the archive is new or this bank's, and compare the two. Return None if the bank has no account."""
         ticket = self._last_ticket
         asked_ns = self._clocks.wall_ns()
-        comparison = yield from self.joiner.prepare()
+        comparison = yield from self.joiner.prepare(
+            is_asked=ticket > self.answer.ticket and self._notes.has_backup_wait()
+        )
         self.is_prepared = True
         self._judged_ticket = ticket
-        if comparison is None:  # A bank without an account has nothing to lose.
+        if comparison is None and self.joiner.way is None:  # A bank without an account has nothing to lose.
             self.restorable = Point(0, UNKNOWN_DIGEST, seen_ns=asked_ns)
             self.answer = Answer(ticket)
         return comparison
@@ -247,13 +300,15 @@ class Shipper:
         confirmed at once: a bank without an account, and a *dormant* bank, which is an idle copy that must upload
         nothing (`ArchiveComparison.is_dormant`).
         """
-        if (yield from self._can_skip_comparison()):
+        if self._is_waiting_for_successor() or (yield from self._can_skip_comparison()):
             return False
         comparison, prepared_at_s = self._prepared
         self._prepared = (None, -inf)
         if comparison is None or self._clocks.monotonic_s() > prepared_at_s + FRESH_S:
             comparison = yield from self._accept_archive()
         self.joiner.dormant_at = None
+        if (way := self.joiner.way) is not None:
+            return (yield from self._go(way, comparison))
         if comparison is None:
             return False
         if self.joiner.stays_dormant(comparison):
@@ -264,23 +319,104 @@ class Shipper:
         timeline = yield from self.joiner.join(comparison)
         if timeline is None:
             return False
-        base = max(timeline.bases, default=0)
-        self.shipment = Shipment(
-            timeline=timeline.number,
-            buffer=Buffer(timeline.end),
-            last_object=timeline.last_object,
-            serial=timeline.last_serial or 0,
-            base=base,
-            is_audited=not base,  # With a base, what earlier shippers have stored must still be checked for holes.
-            site=timeline.site,
-        )
+        last = Position.at_end_of(timeline)
+        is_own = last.owner is not None and last.owner.id == comparison.instance
+        if comparison.instance and not is_own and comparison.now.index == last.end.index:
+            self._begin_following(last, timeline)  # The bank has no entry with which it could claim the timeline.
+            return True
+        shipment = self._begin_shipment(last, timeline)
+        has_grace = False
+        if is_own or timeline.number == comparison.next_number:
+            shipment.owner, has_grace = last.owner, self.joiner.has_sealed_owner
+            if timeline.number < comparison.next_number:  # Another shipper has claimed it, perhaps just now.
+                page = yield from io_step(partial(self._source.read_log, NO_ENTRIES))
+                has_grace = page.standing != Standing.ACTIVE
+        else:
+            shipment.owes_grace = last.owner is not None and not timeline.is_closed
+            if comparison.instance:
+                now_ns = self._clocks.wall_ns()
+                shipment.owner = new_owner(comparison.instance, self._notes.site, now_ns, after=last.owner)
+        if has_grace:
+            shipment.grace_until_s = self._clocks.monotonic_s() + GRACE_S
+        self.shipment = shipment
         # A timeline cannot be restored until it has a base. Until then, `restorable` is valid only if the previous
         # timeline still has that state. This is so if the new timeline began because of a restart, or because of a gap,
         # which means that the bank dropped entries before they were shipped.
-        if not base and (timeline.origin is None or timeline.origin.reason not in ("gap", "restart")):
+        if not last.base and (timeline.origin is None or timeline.origin.reason not in ("gap", "restart")):
             self._note_loss()
-        self._notes.note_position(self.shipment.position)
+        self._note_position(shipment)
         return True
+
+    def _begin_shipment(self, last: Position, timeline: Timeline) -> Shipment:
+        """Return a shipment that continues at `last`. `timeline` may have been read earlier."""
+        return Shipment(
+            timeline=last.timeline,
+            buffer=Buffer(last.end),
+            last_object=last.last_object,
+            serial=last.serial,
+            base=last.base,
+            earlier_base=max((base for base in timeline.bases if base < last.base), default=0),
+            is_audited=not last.base,  # With a base, what earlier shippers have stored must still be checked for holes.
+            site=timeline.site,
+            last_owner=last.owner,
+        )
+
+    def _note_position(self, shipment: Shipment) -> None:
+        self._notes.note_position(shipment.position)
+        if (owner := shipment.last_owner) is not None and shipment.is_own(owner):
+            self._notes.note_tenure(Tenure(owner.id, owner.has_paid or self._notes.tenure().has_paid))
+
+    # Taking turns with other instances
+
+    def _go(self, way: Way, comparison: ArchiveComparison | None) -> Work[bool]:
+        """Take the first step towards a head that another instance has stored."""
+        if way.must_fetch:
+            assert self._fetch is not None, "the joiner knows whether the shipper can fetch"
+            page = yield from io_step(partial(self._source.read_log, NO_ENTRIES))
+            # The node that was compared is the one to replace. A later start may have acknowledged writes.
+            instance = page.instance if comparison is None else comparison.instance
+            if comparison is None and page.rows:
+                return True
+            self.is_fetching = True
+            try:
+                yield from io_step(partial(self._fetch, instance))
+            finally:
+                self.is_fetching = False
+            return True
+        if way.start is not None:
+            assert comparison is not None, "a head was compared"
+            self.joiner.watch(comparison)
+            self._begin_following(way.start, comparison.heads[0])
+            return True
+        self._compare_again_s = self._clocks.monotonic_s() + REPLACED_S
+        return self._is_waiting_for_successor()
+
+    def _is_waiting_for_successor(self) -> bool:
+        """Return whether the last comparison has told the instance to wait. If it is replaced, its calls learn that."""
+        if (way := self.joiner.way) is None or self._clocks.monotonic_s() >= self._compare_again_s:
+            return False
+        if way.error is not None:
+            self.answer = Answer(self._last_ticket, None, way.error)
+        return True
+
+    def _begin_following(self, start: Position, timeline: Timeline) -> None:
+        self.follower = Follower(self._source, self._catalog, self._clocks, self._notes, self.joiner, timeline, start)
+
+    def _follow(self, follower: Follower) -> Work[bool]:
+        """Do one round as a standby: copy the archive's new entries, confirm the tickets, and take over if need be."""
+        ticket, asked_ns = self._last_ticket, self._clocks.wall_ns()
+        step = yield from follower.follow(is_asked=ticket > self.answer.ticket)
+        last = follower.position
+        if step is Step.LEFT:
+            self.follower = None
+        elif step is Step.OWNS:
+            self.follower, self.shipment = None, self._begin_shipment(last, follower.timeline)
+            self.shipment.owner, self.shipment.grace_until_s = last.owner, follower.grace_until_s
+            self._note_position(self.shipment)
+        elif step is Step.CHECKED:
+            self.restorable = attrs.evolve(last.end, seen_ns=asked_ns)
+            self.answer = Answer(ticket, last.end, None, last.timeline, last.end.index, follower.denial)
+        return step is not Step.IDLE
 
     def _can_skip_comparison(self) -> Work[bool]:
         """Return whether the bank is dormant, and need not be compared with the archive in this round.
@@ -308,14 +444,17 @@ class Shipper:
         is_urgent = shipment.has_ended or lacks_last_read or waiting.size_bytes >= buffer.OBJECT_BYTES
         goal_index = shipment.goals[-1].log_index if shipment.goals else 0
         is_awaited = waiting.stored.index < max(goal_index, self.bases.awaited_index)
-        is_time = self._clocks.monotonic_s() >= shipment.put_at_s + self._interval_s
+        # The standbys of an owner wait for its expiries.
+        is_time = shipment.owner is not None or self._clocks.monotonic_s() >= shipment.put_at_s + self._interval_s
         return bool(waiting.size_bytes) and (is_urgent or is_awaited or is_time)
 
     def _is_renewal_due(self, shipment: Shipment, ticket: int) -> bool:
-        """Whether to write CURRENT: every RENEW_S seconds, and before the ticket of `finish` is confirmed."""
+        """Whether to write CURRENT: from time to time, and before the ticket of `finish` is confirmed."""
         if not shipment.is_restorable or shipment.read_at_s == -inf:  # -inf: no `read` has succeeded yet
             return False
-        is_time = self._clocks.monotonic_s() >= shipment.renewed_at_s + RENEW_S
+        is_time = self._clocks.monotonic_s() >= shipment.renewed_at_s + renewal_s(
+            shipment.owner, self._clocks.wall_ns()
+        )
         return is_time or (ticket >= self._final_ticket and not self.is_finished)
 
     def _verify_timeline(self, shipment: Shipment, ticket: int, *, must_renew: bool, must_put: bool) -> Work[bool]:
@@ -326,7 +465,8 @@ class Shipper:
         with the archive again (`review`), and decides. `ticket` is the one that this round is about to confirm, or 0.
         """
         checks = [self.joiner.has_news(shipment.timeline, is_thorough=bool(ticket) or must_renew)]
-        if must_renew or ticket:  # A copy of the bank may have continued the timeline while this bank was idle.
+        # A copy of the bank may have continued the timeline while this bank was idle. An owner has looked already.
+        if (must_renew or ticket) and shipment.owner is None:
             checks.append(self._catalog.has(objects.log_name(shipment.timeline, shipment.buffer.stored.index + 1)))
         is_intact, *news = yield from together(self._check_intact(shipment, ticket, must_renew or must_put), *checks)
         if not is_intact:  # The next join finds out whether that is damage, or the work of a prune.
@@ -339,10 +479,11 @@ class Shipper:
 
         A round that writes to the archive always asks the store. A round that only confirms a ticket need not ask if
         this check has already passed since the ticket was issued. Usually it has, in the round that uploaded the
-        ticket's writes.
+        ticket's writes. But an owner asks for the base again: it may have slept before that upload, while another
+        instance went on, and a prune freed the name.
         """
         if not must_write and ticket <= shipment.intact_for_ticket:
-            return True
+            return shipment.owner is None or (yield from is_base_stored(self._catalog, shipment.position))
         last_ticket = self._last_ticket
         if not (yield from is_stored(self._catalog, shipment.position)):
             return False
@@ -353,19 +494,17 @@ class Shipper:
         """Upload the oldest buffered entries as one log object, or accept the object that is already there."""
         before = shipment.buffer.stored
         entries = shipment.buffer.next_object()
-        began_s = self._clocks.monotonic_s()
+        began_s, last_ticket = self._clocks.monotonic_s(), self._last_ticket
         first = before.index + 1
-        # Log objects have consecutive serial numbers, by which completeness.py finds missing ones. If the previous
-        # serial is unknown (an old object has none), start at `first`. That is larger than any earlier serial, so no
-        # number is used twice, which could hide a missing object.
-        serial = shipment.serial + 1 if shipment.serial else first
-        summary = LogSummary(before, entries.end, shipment.base, serial=serial)
+        has_write = entries.end.last_write != before.last_write
+        owner = shipment.owner and attrs.evolve(shipment.owner, has_paid=shipment.owner.has_paid or has_write)
+        summary = LogSummary(before, entries.end, shipment.base, serial=shipment.position.next_serial, owner=owner)
         data = yield from io_step(partial(objects.encode_log, summary, entries.terms, entries.types, entries.bodies))
         if (yield from self._catalog.create(objects.log_name(shipment.timeline, first), data)):
             self.counters.log_objects += 1
             self.counters.stored_bytes += len(data)
-            shipment.put_at_s = began_s
-            if entries.end.last_write != before.last_write and shipment.site != self._notes.site:
+            shipment.put_at_s, shipment.put_for_ticket = began_s, last_ticket
+            if has_write and shipment.site != self._notes.site:
                 # This object has a client write, and CURRENT names another *site* (host and folder). Renew it at once:
                 # `bankctl backup list` must show the folder that wrote last, or an operator could stop the wrong bank.
                 shipment.site = self._notes.site
@@ -381,7 +520,11 @@ class Shipper:
         shipment.buffer.drop_through(summary.end)
         shipment.last_object, shipment.serial = first, summary.serial
         shipment.objects_since_base += 1
-        self._notes.note_position(shipment.position)
+        shipment.last_owner = summary.owner
+        shipment.owner = shipment.owner and summary.owner
+        if shipment.owes_grace:
+            shipment.owes_grace, shipment.grace_until_s = False, self._clocks.monotonic_s() + GRACE_S
+        self._note_position(shipment)
         self._note_restorable(shipment)
 
     def _matching_summary(self, shipment: Shipment, first: int) -> Work[LogSummary | None]:
@@ -391,12 +534,15 @@ class Shipper:
         except ArchiveDamaged:
             return None
         is_ours = not summary.is_seal and shipment.buffer.digest_at(summary.end.index) == summary.end.digest
-        return summary if is_ours else None
+        return summary if is_ours and shipment.is_own(summary.owner) else None
 
     def _renew(self, shipment: Shipment) -> Work[None]:
-        current = Current(
-            shipment.buffer.stored, shipment.last_object, shipment.base, shipment.site or self._notes.site
-        )
+        end = shipment.buffer.stored
+        # A successor of a closed bank answers at once, so the lease of this bank's predecessor must be over, too.
+        has_grace = shipment.owes_grace or self._clocks.monotonic_s() < shipment.grace_until_s
+        is_closed = shipment.closed_at == end.index and not has_grace
+        site = shipment.site or self._notes.site
+        current = Current(end, shipment.last_object, shipment.base, site, is_closed, shipment.earlier_base)
         yield from self._catalog.replace(objects.current_name(shipment.timeline), objects.encode(current))
         shipment.renewed_at_s = self._clocks.monotonic_s()
         self._note_restorable(shipment)

@@ -43,7 +43,7 @@ def compare(source: LogSource, catalog: Catalog, notes: Notes, last_seen: Point 
     left_at = notes.position()
     page = yield from io_step(partial(source.read_log, NO_ENTRIES))  # This page has only the bank's current state.
     timelines, marks = yield from _read_timelines(
-        catalog, left_at, notes.restore_note, generation_of(page.applied_index)
+        catalog, left_at, notes.restore_note, generation_of(page.applied_index), is_brief=bool(page.instance)
     )
     yield from io_step(partial(notes.find_restore, origin_times(timelines)))
     restored_from = yield from _read_restored_from(catalog, timelines, left_at, notes.restore_note)
@@ -91,6 +91,7 @@ def compare(source: LogSource, catalog: Catalog, notes: Notes, last_seen: Point 
         folder=notes.site.folder,
         restored_from=restored_from,
         has_backup_wait=notes.has_backup_wait(),
+        instance=page.instance,
         file_digest=(yield from _file_digest(source, notes, generation_of(now.index))),
     )
 
@@ -155,7 +156,7 @@ def _last_reported(source: LogSource, notes: Notes) -> Work[Point | None]:
 
 
 def _read_timelines(
-    catalog: Catalog, left_at: Position | None, restore: RestoreNote | None, generation: int
+    catalog: Catalog, left_at: Position | None, restore: RestoreNote | None, generation: int, *, is_brief: bool
 ) -> Work[tuple[list[Timeline], Marks]]:
     """Read the marks, the timelines that the module's docstring lists, and then those of `_further_numbers`."""
     numbers, marks = yield from together(catalog.numbers(), catalog.marks())
@@ -166,7 +167,7 @@ def _read_timelines(
         # The timeline that the bank was restored from may be a rival whose shipper died before it could update FORKS.
         wanted.add(restore.source)
     # `may_stop_at_hole` is faster, but can miss a lost log object. With `left_at`, the shipper notices that itself.
-    read = partial(catalog.timeline, may_stop_at_hole=left_at is not None)
+    read = partial(catalog.timeline, may_stop_at_hole=left_at is not None, is_brief=is_brief)
     timelines: list[Timeline] = yield from together(*[read(number) for number in numbers if number in wanted])
     further = _further_numbers(timelines, generation) - wanted
     timelines += yield from together(*[read(number) for number in numbers if number in further])

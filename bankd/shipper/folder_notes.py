@@ -2,8 +2,8 @@
 
 notes.py documents the methods, and storage/files/shipper_files.py lists the files.
 
-The files about one archive share a name, and differ in their suffix. `.archive` holds an `ArchiveNote`. `.position` and
-`.progress` are only hints: they are overwritten in place and rarely synced, and a reader ignores one whose checksum is
+The files about one archive share a name, and differ in their suffix. `.archive` holds an `ArchiveNote`. The others
+are only hints: they are overwritten in place and rarely synced, and a reader ignores one whose checksum is
 wrong. A note that cannot be written is dropped, because a full disk is no reason to stop the backup.
 """
 
@@ -20,7 +20,7 @@ from bankd.base.system.mounts import mount_above
 from bankd.base.system.os_files import pwrite, sync_file
 from bankd.core.ledger.digest import EMPTY_DIGEST
 from bankd.errors import ArchiveDamaged, FileUnusable
-from bankd.shipper.notes import Notes, Position, Progress, RestoreNote
+from bankd.shipper.notes import Notes, Position, Progress, RestoreNote, Tenure
 from bankd.storage.archive import objects
 from bankd.storage.archive.objects import Point, Site
 from bankd.storage.files import awaited_archive
@@ -140,6 +140,12 @@ class FolderNotes(ProcessNotes):
         self.restore_note = restore
         self._save()
 
+    def note_fetch(self, position: Position) -> None:
+        """Record durably that the folder was fetched from this archive. Raises FileUnusable."""
+        super().note_archive()
+        self._save()
+        files.replace_shipper_file(self._stem.with_suffix(".position"), objects.encode(position))
+
     def find_restore(self, origins: tuple[int, ...]) -> None:
         """Search the folder's notes on all archives for a restore, unless `restore_note` is already set.
 
@@ -204,6 +210,14 @@ class FolderNotes(ProcessNotes):
         # this bank would then be refused as a replaced copy, although it is the real one.
         self._write_hint(".position", position, must_sync=before is not None and before.timeline != position.timeline)
 
+    def tenure(self) -> Tenure:
+        return self._read(Tenure, ".tenure") or super().tenure()
+
+    def note_tenure(self, tenure: Tenure) -> None:
+        if tenure != self.tenure():
+            self._write_hint(".tenure", tenure)
+        super().note_tenure(tenure)
+
     def progress(self) -> Progress | None:
         # Try twice, because a concurrent write can tear a read.
         return self._read(Progress, ".progress") or self._read(Progress, ".progress")
@@ -221,7 +235,7 @@ class FolderNotes(ProcessNotes):
     def _read[Framed: attrs.AttrsInstance](self, kind: type[Framed], suffix: str) -> Framed | None:
         return _read_note(kind, self._stem.with_suffix(suffix))
 
-    def _write_hint(self, suffix: str, hint: Position | Progress, *, must_sync: bool = False) -> None:
+    def _write_hint(self, suffix: str, hint: Position | Progress | Tenure, *, must_sync: bool = False) -> None:
         with suppress(OSError):
             if suffix not in self._hints:
                 self._hints[suffix] = files.open_shipper_file(self._stem.with_suffix(suffix), os.O_RDWR)

@@ -78,6 +78,10 @@ class Health:
         shipment = self._core.shipment
         if failure is not None:
             return describe(failure)
+        if self._core.is_fetching:
+            return f"another instance has continued the bank, which is being fetched from {self._location}"
+        if self._core.follower is not None or self._core.joiner.way is not None:
+            return f"the instances of this bank are handing it over, or {self._location} is slow"
         if shipment is not None and not shipment.base:
             return f"the base of a new timeline is still on its way to {self._location}"
         return f"{self._location} is slow, or does not answer"

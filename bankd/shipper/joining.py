@@ -35,6 +35,7 @@ from bankd.shipper.comparison import ArchiveComparison, Relation
 from bankd.shipper.descent import can_restore
 from bankd.shipper.evidence import compare, newest_since
 from bankd.shipper.notes import Notes, Position
+from bankd.shipper.ownership import new_owner
 from bankd.shipper.refusal import (
     commands_to_change,
     conflict_of,
@@ -44,6 +45,7 @@ from bankd.shipper.refusal import (
     refusal_while_running,
 )
 from bankd.shipper.source import NO_ENTRIES, Clocks, LogSource
+from bankd.shipper.succession import Way, find_way
 from bankd.shipper.verdict import Verdict
 from bankd.storage.archive import objects
 from bankd.storage.archive.catalog import Catalog
@@ -84,6 +86,9 @@ class Joiner:
     _notes: Notes
     _warn: Callable[[str], None]
     _must_repair: bool = False  # An operator has asked for a repair, and its timeline has not begun yet.
+    can_fetch: bool = False  # The shipper can replace the bank by a copy from the archive.
+    way: Way | None = None  # how the bank gets to the head, if another instance has stored that (succession.py)
+    has_sealed_owner: bool = False  # The last timeline began by sealing that of an instance which may have a lease.
     # True until the archive has accepted the bank once. Until then the stricter rules for opening a folder apply
     # (verdict.py), however late the store responds, unless another process is already running the bank.
     is_opening: bool = True
@@ -104,29 +109,45 @@ class Joiner:
 
     # Accepting the archive
 
-    def prepare(self) -> Work[ArchiveComparison | None]:
+    def prepare(self, *, is_asked: bool = False) -> Work[ArchiveComparison | None]:
         """Make sure that the archive is this bank's. Nothing is written for a bank that has been replaced.
 
         First check that the object BANK names this bank's first account, or create BANK in a new archive. Then compare
         the bank with the timelines, refuse a folder that another copy has replaced, and return the comparison.
 
         Return None while the bank has no account. Nothing is shipped until then, because all new banks look alike.
+        With `is_asked`, an empty bank looks again whether another has begun the archive.
+
+        An instance whose bank another one has continued is not refused, but gets a `way`.
 
         Raises ArchiveForeign, ArchiveUnusable and ArchiveDamaged. For a folder, it raises BankReplaced, too.
         """
-        if self._waits_for_account and (yield from self._first_account()) is None:
+        self.way = None
+        if self._waits_for_account and not is_asked and (yield from self._first_account()) is None:
             return None
         # The archive is read first. Otherwise another shipper could begin it after this one saw an empty bank.
         archived = yield from self._read_bank()
-        first_account = yield from self._first_account()
+        page = yield from io_step(partial(self._source.read_log, NO_ENTRIES))
+        first_account = page.first_account
+        if archived is not None and first_account is None and page.instance and not page.rows and self.can_fetch:
+            self.way = Way(must_fetch=True)  # Another instance has opened the first account.
+            return None
         require_same_bank(self._catalog.store.location, archived, first_account)
-        if archived is None:
+        if archived is None and not (self._waits_for_account and first_account is None):
             self._require_not_replaced()
             yield from self._begin_archive(first_account)
         self._waits_for_account = first_account is None
         if first_account is None:
             return None
         comparison = yield from self._compare()
+        self.way = yield from self._find_way(comparison)
+        if self.way is not None:
+            self.conflict, self.is_opening = self.way.error, False
+            yield from io_step(self._notes.note_archive)
+            if self._notes.replacement() is not None:
+                yield from io_step(partial(self._notes.note_replacement, None))
+                yield from io_step(partial(self._source.read_log, NO_ENTRIES))  # This makes the node read the note.
+            return comparison
         replacement = yield from self._update_refusal(comparison)
         if replacement is not None:
             self.conflict = error_of(replacement, comparison)
@@ -139,9 +160,15 @@ class Joiner:
         self.conflict = conflict_of(comparison)
         self.is_opening = False
         if not isinstance(self.conflict, BankReplaced):
-            yield from self._probe_once()
+            yield from self.probe_once()
             yield from io_step(self._notes.note_archive)
         return comparison
+
+    def _find_way(self, comparison: ArchiveComparison) -> Work[Way | None]:
+        if self.is_kept or self._must_repair or not comparison.instance:
+            return None
+        now_ns = self._clocks.wall_ns()
+        return (yield from find_way(self._source, self._catalog, self._notes, comparison, now_ns, self.can_fetch))
 
     def _read_beginning(self, comparison: ArchiveComparison) -> Work[int]:
         """Return `archive_began_ns`. No prune deletes an ORIGIN."""
@@ -245,7 +272,7 @@ class Joiner:
             return f"stop the bank, {make_sure}, and run {commands_to_change(folder, location)}"
         return f"stop the bank, and run `bankctl --data {shell_word(folder)} {repair}`" if notes.has_shipped else None
 
-    def _probe_once(self) -> Work[None]:
+    def probe_once(self) -> Work[None]:
         if not self._is_probed:
             yield from probe(self._catalog)
             self._is_probed = True
@@ -271,7 +298,8 @@ class Joiner:
 
         Raises BankReplaced if this bank has been replaced, and cannot continue its own timeline.
         """
-        yield from self._probe_once()
+        yield from self.probe_once()
+        self.has_sealed_owner = False
         own = comparison.own
         is_damaged = self._must_repair or comparison.has_lost_objects or self._has_damage(comparison)
         if own is not None and not own.is_sealed and not is_damaged:
@@ -292,6 +320,10 @@ class Joiner:
         sealed = (yield from self._seal_predecessors(comparison)) if comparison.has_backup_wait else comparison
         if sealed is None:
             return None
+        self.has_sealed_owner = any(
+            one.owner is not None and one.owner.id != comparison.instance and not one.is_closed
+            for one in _predecessors(comparison)
+        )
         return (yield from self._begin(sealed, _reason(sealed, is_damaged)))
 
     def _has_damage(self, comparison: ArchiveComparison) -> bool:
@@ -327,8 +359,8 @@ class Joiner:
         return attrs.evolve(comparison, timelines=timelines)
 
     def _seal(self, timeline: Timeline) -> Work[bool]:
-        serial = timeline.last_serial + 1 if timeline.last_serial else timeline.next_object  # as for any log object
-        seal = objects.encode_seal(timeline.end, max(timeline.bases, default=0), serial)
+        last = Position.at_end_of(timeline)
+        seal = objects.encode_seal(last.end, last.base, last.next_serial, last.owner)
         return self._catalog.create(objects.log_name(timeline.number, timeline.next_object), seal)
 
     def _begin(self, comparison: ArchiveComparison, reason: str) -> Work[Timeline | None]:
@@ -336,12 +368,17 @@ class Joiner:
         start, page = yield from newest_since(self._source, comparison.now, self._clocks.wall_ns())
         require_same_bank(self._catalog.store.location, (yield from self._catalog.bank()), page.first_account)
         number = comparison.next_number
+        former = comparison.own and comparison.own.owner
+        owner = former if former and former.id == page.instance else None
+        if page.instance and owner is None:
+            owner = new_owner(page.instance, self._notes.site, self._clocks.wall_ns())
         origin = Origin(
             reason,
             start,
             _earlier_ends(comparison),
             self._notes.site,
             has_restore_note=comparison.restore_note is not None,
+            owner=owner,
         )
         if not (yield from self._catalog.create(objects.origin_name(number), objects.encode(origin))):
             return None
@@ -354,7 +391,7 @@ class Joiner:
         self._must_repair = False
         self.damaged = 0
         timeline = Timeline(
-            number, origin, None, bases=(), start=None, end=start, last_object=0, marks=comparison.marks
+            number, origin, None, bases=(), start=None, end=start, last_object=0, marks=comparison.marks, owner=owner
         )
         # Update the comparison as if the archive had been read again, now with the new timeline.
         timelines = [*comparison.timelines, timeline]
@@ -363,6 +400,10 @@ class Joiner:
         updated = attrs.evolve(comparison, timelines=timelines, relations=relations, left_at=left_at)
         yield from self._accept(attrs.evolve(updated, checkpoint=start, now=start))
         return timeline
+
+    def watch(self, comparison: ArchiveComparison) -> None:
+        """Remember the comparison as the baseline for `has_news`, without a write to the archive."""
+        self._joined = comparison
 
     def _accept(self, comparison: ArchiveComparison) -> Work[ArchiveComparison]:
         """Update FORKS, and remember the comparison as the baseline for `has_news`.
@@ -430,6 +471,8 @@ class Joiner:
         """Compare the bank with the archive again, and return whether this timeline is still its own."""
         comparison = yield from self._compare()
         own = comparison.open_own
+        if (yield from self._find_way(comparison)) is not None:
+            return False
         if own is None or own.number != timeline or self._has_damage(comparison):
             return False
         if self.stays_dormant(comparison):

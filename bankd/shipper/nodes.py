@@ -21,6 +21,7 @@ from bankd.client.toolkit.reads import (
     NodeReader,
     confirm_backup,
     download_snapshot,
+    follow_archive,
     known_endpoints,
     may_wait_for_backup,
     read_log,
@@ -39,7 +40,7 @@ from bankd.storage.replica.backup_folder import FIRST_PART, Fetch
 from bankd.storage.snapshots.format import SnapshotHeader, decode_header
 from bankd.storage.snapshots.reader import check_bytes
 from bankd.types import LINEARIZABLE, LegKind, ReadMode, Stale
-from bankd.values.backup_tickets import ConfirmBackup
+from bankd.values.backup_tickets import ConfirmBackup, FollowArchive
 
 READ_S: Final = 1.0  # If no page begins to arrive in this time, or it pauses for as long, another node is asked.
 READ_S_MAX: Final = 8.0  # If no node answers, the time doubles up to this, since the nodes may be far or busy.
@@ -177,6 +178,9 @@ class Nodes:
             if error.code is Code.UNAVAILABLE:  # A node that merely needs no confirmation sends another code.
                 self._on_stalled(str(error))
         return None
+
+    def follow_archive(self, request: FollowArchive) -> bytes:
+        return follow_archive(self._bank, request, PART_S)
 
     def misses_archive(self, has_shipped: bool) -> bool:
         if not has_shipped and self.may_have_waiters:

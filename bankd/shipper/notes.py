@@ -5,7 +5,7 @@ These notes help to tell the real bank from an outdated copy.
 
 import attrs
 
-from bankd.storage.archive.objects import Earlier, Point, Site
+from bankd.storage.archive.objects import Earlier, LogSummary, Owner, Point, Site
 from bankd.storage.archive.timelines import Timeline
 from bankd.storage.files.replaced_note import Replacement
 
@@ -74,6 +74,34 @@ class Position:
     last_object: int  # the first log index in the last log object, which names that object; 0: there is none
     serial: int  # the sequence number of that object; 0: not known
     base: int  # the log index of the newest base; 0: there is none
+    owner: Owner | None = None  # of the last log object
+
+    @classmethod
+    def at_end_of(cls, timeline: Timeline) -> "Position":
+        serial, base = timeline.last_serial or 0, max(timeline.bases, default=0)
+        return cls(timeline.number, timeline.end, timeline.last_object, serial, base, timeline.owner)
+
+    @property
+    def next_serial(self) -> int:
+        """The serial number of the next log object, by which completeness.py finds missing ones.
+
+        After an old object, which has none, it is the first index. That is larger than any earlier serial, so no number
+        is used twice, which could hide a missing object.
+        """
+        return self.serial + 1 if self.serial else self.end.index + 1
+
+    def after(self, summary: LogSummary) -> "Position":
+        """Return the position after the next log object."""
+        base = max(self.base, summary.base)
+        return Position(self.timeline, summary.end, summary.before.index + 1, summary.serial, base, summary.owner)
+
+
+@attrs.frozen
+class Tenure:
+    """What the processes of a folder remember of owning the archive."""
+
+    id: int = 0  # of the folder's last `Owner`
+    has_paid: bool = False  # One of its owners has paid since the program opened the folder.
 
 
 @attrs.frozen
@@ -96,6 +124,7 @@ class Notes:
         # The state that the bank was restored to. A `keep` after the time `restored_point.seen_ns` overrules it.
         self.restored_point: Point | None = None
         self._position: Position | None = None
+        self._tenure = Tenure()
 
     def position(self) -> Position | None:
         """Return where the last shipper that shares these notes has left the archive."""
@@ -103,6 +132,12 @@ class Notes:
 
     def note_position(self, position: Position) -> None:
         self._position = position
+
+    def tenure(self) -> Tenure:
+        return self._tenure
+
+    def note_tenure(self, tenure: Tenure) -> None:
+        self._tenure = tenure
 
     def note_archive(self) -> None:
         """Note that the archive exists, and belongs to this bank. This may block."""

@@ -15,7 +15,7 @@ from bankd.shipper.buffer import Buffer
 from bankd.shipper.notes import Position
 from bankd.storage.archive import objects
 from bankd.storage.archive.catalog import Catalog
-from bankd.storage.archive.objects import Origin, Point, Site
+from bankd.storage.archive.objects import Origin, Owner, Point, Site
 from bankd.storage.archive.together import together
 from bankd.storage.replica.jobs import Work
 
@@ -54,10 +54,19 @@ class Shipment:
     renewed_at_s: float = -inf  # when CURRENT was last written; -inf makes the next write due
     at_base: Point | None = None  # the bank's state at or near `base`; None: not looked up yet
     objects_since_base: int = 0  # the log objects after `base`. This and `at_base` decide when a new base is due.
+    base_bytes: int = 0  # the size of `base`, which only an owner looks up
+    earlier_base: int = 0  # the index of the base before `base`; 0: not known
+    owner: Owner | None = None  # what the next log object records, if the bank takes turns with other instances
+    last_owner: Owner | None = None  # of the last log object
+    # The last log object is that of another instance, which may have a lease. So a grace must follow the first put.
+    owes_grace: bool = False
+    grace_until_s: float = -inf  # No ticket is confirmed before this time.
+    put_for_ticket: int = 0  # the newest ticket that was issued before this shipper's last successful put began
+    closed_at: int = 0  # the index at which the node has reported that it is closing; 0: it has not
 
     @property
     def position(self) -> Position:
-        return Position(self.timeline, self.buffer.stored, self.last_object, self.serial, self.base)
+        return Position(self.timeline, self.buffer.stored, self.last_object, self.serial, self.base, self.last_owner)
 
     @property
     def is_restorable(self) -> bool:
@@ -73,13 +82,21 @@ class Shipment:
         """Take note of the newest of these bases that the stored log has reached."""
         newest = max((index for index in bases if index <= self.buffer.stored.index), default=0)
         if newest > self.base:
-            self.base = newest
+            self.earlier_base, self.base = self.base, newest
             self.at_base = None
             self.renewed_at_s = -inf
 
     def is_behind(self, other: Position | None) -> TypeGuard[Position]:
         """Return whether `other` is on this timeline, and beyond what this shipment has stored."""
-        return other is not None and other.timeline == self.timeline and other.end.index > self.buffer.stored.index
+        if other is None or other.timeline != self.timeline or not self.is_own(other.owner):
+            return False
+        return other.end.index > self.buffer.stored.index
+
+    def is_own(self, owner: Owner | None) -> bool:
+        """Return whether a log object with this owner belongs to the same claim as this shipment, or both to none."""
+        if owner is None or self.owner is None:
+            return owner is self.owner
+        return (owner.id, owner.since_ns) == (self.owner.id, self.owner.since_ns)
 
     def skip_to(self, position: Position) -> None:
         """Skip ahead to `position`, up to which another process of the same folder has already shipped.
@@ -96,6 +113,7 @@ class Shipment:
         skipped_objects = (position.serial - self.serial) if self.serial else 1  # Without a serial, assume one.
         self.objects_since_base += skipped_objects
         self.last_object, self.serial = position.last_object, position.serial
+        self.owner = self.last_owner = position.owner
         self.adopt_base([position.base])
 
 
@@ -110,6 +128,14 @@ def is_stored(catalog: Catalog, position: Position) -> Work[bool]:
     """Return whether the archive still has the objects that a shipper builds on. This takes one round trip."""
     try:
         return all((yield from together(_has_end(catalog, position), _has_base(catalog, position))))
+    except ArchiveDamaged:
+        return False
+
+
+def is_base_stored(catalog: Catalog, position: Position) -> Work[bool]:
+    """Do the half of `is_stored` that notices a prune."""
+    try:
+        return (yield from _has_base(catalog, position))
     except ArchiveDamaged:
         return False
 

@@ -9,7 +9,7 @@ from typing import NamedTuple, Protocol
 from bankd.core.ledger.queries import NO_ENTRIES as NO_ENTRIES
 from bankd.core.ledger.queries import LogPage
 from bankd.core.ledger.spilled import HistoryFile
-from bankd.values.backup_tickets import ConfirmBackup
+from bankd.values.backup_tickets import ConfirmBackup, FollowArchive
 
 
 class State(NamedTuple):
@@ -43,6 +43,9 @@ class LogSource(Protocol):
 
     def confirm_backup(self, request: ConfirmBackup) -> int | None:
         """Confirm a ticket of the leader, or poll for one. Return a new ticket, or 0, or None if it hands out none."""
+
+    def follow_archive(self, request: FollowArchive) -> bytes:
+        """Let a standby apply entries of another instance, and return its digest after them."""
 
     def misses_archive(self, has_shipped: bool) -> bool:
         """Return whether the bank or its clients wait for this shipper's archive, and that archive has existed before.

@@ -78,13 +78,14 @@ class RunningShipper:
         inform: Callable[[str], None],
         may_ship: Callable[[], bool] = lambda: True,
         repair: bool = False,
+        fetch: Callable[[int], None] | None = None,
     ) -> None:
         self._nodes = Nodes(bank, archive=lock_name(store.location), on_stalled=self._warn_of_stall)
         self._warn = warn
         # A process that waits for this archive is about to make it the folder's awaited one.
         self.warns_of_stall = not notes.has_backup_wait()
         clocks = Clocks(real_monotonic, time.time_ns)
-        self.core = Shipper(self._nodes, Catalog(store), clocks, notes, warn, interval_s, repair=repair)
+        self.core = Shipper(self._nodes, Catalog(store), clocks, notes, warn, interval_s, repair=repair, fetch=fetch)
         # The previous shipper's progress report says up to which state the archive can restore the bank. Carry that
         # over, because evidence.py needs it, and our first report would overwrite it.
         if (earlier := notes.progress()) is not None:

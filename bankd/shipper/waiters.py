@@ -80,8 +80,8 @@ class Waiters:
             return False
         answer = self._core.answer
         newest = max(pair for pair in self._pairs if pair.ours <= answer.ticket)
-        request = ConfirmBackup(confirmed=newest.nodes)
-        if (conflict := answer.conflict) is not None:
+        request = ConfirmBackup(confirmed=newest.nodes, followed_index=answer.followed_index)
+        if (conflict := answer.conflict or answer.denial) is not None:
             request = attrs.evolve(request, reason=conflict.reason, problem=_shortened(describe(conflict)))
         yield from self._send(request)
         while self._pairs and self._pairs[0].ours <= newest.ours:  # only now, so that a failed call is repeated

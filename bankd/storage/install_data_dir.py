@@ -58,7 +58,7 @@ from bankd.storage.files.identity import (
     inspect_meta,
 )
 
-_DIRECTORIES: Final = (WAL, SNAPSHOTS, HISTORY)
+DATA_DIRECTORIES: Final = (WAL, SNAPSHOTS, HISTORY)
 _FILES: Final = (PEERS, REFILL)
 
 
@@ -97,7 +97,7 @@ def _mark_as_restoring(disk: Disk, path: Path, identity: Identity) -> None:
         file.sync()
     disk.fsync_dir(path)  # the marker must be durable before any other file appears
     disk.fsync_dir(path.parent)
-    for directory in _DIRECTORIES:
+    for directory in DATA_DIRECTORIES:
         if directory in names:
             _remove_all(disk, path / directory)
     for name in names:
@@ -165,7 +165,7 @@ def set_aside_damaged(disk: Disk, path: Path) -> Path:
             if META not in disk.listdir(target):
                 break
         move_data_dir(disk, path, target)
-        for name in set(_DIRECTORIES).intersection(disk.listdir(path)):
+        for name in set(DATA_DIRECTORIES).intersection(disk.listdir(path)):
             disk.rmdir(path / name)
     return target
 
@@ -199,9 +199,10 @@ def finish_replacement(disk: Disk, path: Path) -> None:
 def move_data_dir(disk: Disk, source: Path, target: Path) -> None:
     """Durably move the data files of the directory `source` to `target`, META last.
 
-    The data files are the content of `_DIRECTORIES`, the `_FILES` and META. Others, such as the shipper's notes, stay.
+    The data files are the content of `DATA_DIRECTORIES`, the `_FILES` and META. Others, such as the shipper's notes,
+    stay.
     """
-    directories = [name for name in disk.listdir(source) if name in _DIRECTORIES]
+    directories = [name for name in disk.listdir(source) if name in DATA_DIRECTORIES]
     for name in directories:
         disk.mkdir(target / name)
     disk.fsync_dir(target)  # the folders must be durable before files move into them
@@ -223,7 +224,7 @@ def remove_data_dir(disk: Disk, path: Path) -> None:
     """Remove a data directory that is incomplete or was moved, its META first."""
     names = disk.listdir(path)
     for name in sorted(names, key=lambda name: name != META):
-        if name in _DIRECTORIES:
+        if name in DATA_DIRECTORIES:
             for file in disk.listdir(path / name):
                 disk.unlink(path / name / file)
             disk.rmdir(path / name)

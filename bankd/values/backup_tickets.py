@@ -4,6 +4,7 @@ Nodes, clients and the shipper's pure jobs all use these values. proto/cluster.p
 server/node/replica_driver/backup_gate.py the tickets.
 """
 
+from enum import IntEnum
 from typing import Final
 
 import attrs
@@ -11,6 +12,9 @@ import attrs
 # The metadata key of a refused write that says what is wrong with the backup, as "REASON: message". If the outcome of
 # the write stays unknown, the client repeats that text in its own error.
 BACKUP_CAUSE_KEY: Final = "backup"
+# For so long after the start of a check of its archive, a bank may answer reads without another. Its successor waits
+# for longer, so no release may raise this.
+LEASE_S: Final = 1.0
 
 
 @attrs.frozen
@@ -29,6 +33,30 @@ class ConfirmBackup:
     problem: str = ""
     archive: str = ""
     archive_began_ns: int = 0
+    followed_index: int = 0
+
+
+@attrs.frozen
+class FollowArchive:
+    """The entries that another instance has stored, or else the news that a copy of the bank was fetched."""
+
+    instance: int
+    after: int = 0
+    digest: bytes = b""
+    types: tuple[int, ...] = ()
+    bodies: tuple[bytes, ...] = ()
+    is_fetched: bool = False
+
+
+class Standing(IntEnum):
+    """What a node tells its shipper with each page of its log. From READS to WRITES, calls wait in a standby."""
+
+    ACTIVE = 0  # It makes entries of its own.
+    FOLLOWS = 1
+    READS = 2
+    EXPIRES = 3  # A read waits for the overdue expiry of a hold.
+    WRITES = 4
+    CLOSED = 5
 
 
 @attrs.frozen

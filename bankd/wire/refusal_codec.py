@@ -96,5 +96,7 @@ def to_error(refusal: Refusal) -> BankError:
         return _ERROR_OF_PREFIX[refusal.reason](refusal)
     if refusal.code is Code.FAILED_PRECONDITION and refusal.reason in _RECORDED_ERRORS:
         return _RECORDED_ERRORS[refusal.reason](refusal)
+    if refusal.code in (Code.UNAVAILABLE, Code.UNKNOWN) and errors.says_replaced(refusal):
+        return (errors.ReplacedOutcomeUnknown if refusal.code is Code.UNKNOWN else errors.ReplacedUnavailable)(refusal)
     by_code = _ERROR_BY_CODE.get(refusal.code, BankError)
     return _ERROR_BY_REASON.get(refusal.reason, by_code)(refusal)

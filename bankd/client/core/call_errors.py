@@ -17,7 +17,17 @@ import attrs
 
 from bankd.client.core.retry_state import RetryState
 from bankd.client.toolkit.answers import without_row_number
-from bankd.errors import BankError, BankReplaced, Code, DeadlineExceeded, OutcomeUnknown, Refusal, Unavailable
+from bankd.errors import (
+    BankError,
+    BankReplaced,
+    Code,
+    DeadlineExceeded,
+    OutcomeUnknown,
+    Refusal,
+    ReplacedOutcomeUnknown,
+    Unavailable,
+    says_replaced,
+)
 from bankd.values.backup_tickets import BACKUP_CAUSE_KEY
 from bankd.wire.hello import PROGRAM_TOO_OLD
 from bankd.wire.refusal_codec import to_error
@@ -69,7 +79,8 @@ def outcome_unknown(idempotency_key: str, why: str, last: Refusal | None = None)
         metadata[BACKUP_CAUSE_KEY] = last.metadata[BACKUP_CAUSE_KEY]
     elif last is not None and last.reason == BankReplaced.reason:
         metadata[BACKUP_CAUSE_KEY] = f"{last.reason}: {last.message}"
-    return OutcomeUnknown(Refusal(Code.UNKNOWN, "OUTCOME_UNKNOWN", why, retryable=True, metadata=metadata))
+    refusal = Refusal(Code.UNKNOWN, "OUTCOME_UNKNOWN", why, retryable=True, metadata=metadata)
+    return ReplacedOutcomeUnknown(refusal) if says_replaced(refusal) else OutcomeUnknown(refusal)
 
 
 def error_for_write(error: BankError, idempotency_key: str) -> BankError:

@@ -24,7 +24,7 @@ from bankd.status import (
     SnapshotTaken,
 )
 from bankd.types import LogIndex, NodeId
-from bankd.values.backup_tickets import BackupTicket, ConfirmBackup, WaitForBackup
+from bankd.values.backup_tickets import BackupTicket, ConfirmBackup, FollowArchive, WaitForBackup
 from bankd.wire import operator_calls
 from bankd.wire.call_table import RPC_OF
 from bankd.wire.client_codec import decode_answer, encode_request
@@ -81,6 +81,10 @@ def wait_for_backup() -> ClientCall[BackupTicket]:
 
 def confirm_backup(request: ConfirmBackup) -> ClientCall[BackupTicket]:
     return _call(request, _decoder_for(BackupTicket))._replace(traced=False)
+
+
+def follow_archive(request: FollowArchive) -> ClientCall[DigestReport]:
+    return _call(request, _decoder_for(DigestReport))._replace(traced=False)
 
 
 def trigger_snapshot(at_least: int) -> ClientCall[SnapshotTaken]:

@@ -54,6 +54,7 @@ class Applier(Protocol):
     """The methods of `Ledger` that are needed here. Importing the class would be circular."""
 
     applied_index: LogIndex
+    write_index: int
 
     def apply(self, index: LogIndex, time_ns: TimeNs, commands: Sequence[Command]) -> list[Outcome] | RowsWanted: ...
 
@@ -128,11 +129,11 @@ class State:
 
 def decide(
     make_ledger: MakeLedger, excerpt: Excerpt, index: LogIndex, commands: Sequence[Write], keep: Names
-) -> Steps[tuple[list[Outcome], Excerpt]]:
+) -> Steps[tuple[list[Outcome], Excerpt, bool]]:
     """Decide valid commands as if they were the entry after `index`, in a ledger that has nothing but the excerpt.
 
-    Like every entry, it first ends the holds that have expired. Return the outcomes, and an excerpt of the resulting
-    state with the accounts, rows, requests and holds that `keep` names.
+    Like every entry, it first ends the holds that have expired. Return the outcomes, an excerpt of the resulting state
+    with the accounts, rows, requests and holds that `keep` names, and whether a command has recorded anything.
     """
     state = yield from _restore(excerpt)
     restored_hold_ids = yield from _restore_holds(state, excerpt)
@@ -177,7 +178,7 @@ def decide(
     for ids in cut(keep.rows, STEP_ROWS):
         kept.rows.update(state.copy_rows(ids, spilled, len(state.transfers)))
         yield
-    return outcomes, kept
+    return outcomes, kept, ledger.write_index > 0
 
 
 def finish[T](steps: Steps[T]) -> T:

@@ -26,6 +26,8 @@ Limits: all entries that have not been compacted are kept in memory.
 from collections.abc import Sequence
 from typing import assert_never
 
+import attrs
+
 from bankd.core.raft.configurations import Addresses, ConfigurationCodec, Configurations
 from bankd.core.raft.election import Election
 from bankd.core.raft.errors import ChangeRefused, InvalidTransferTarget, NotLeader, ProposalRefused
@@ -204,6 +206,21 @@ class Raft(RaftStatus):
         if self._transfer.target is not None:
             raise ProposalRefused("leadership_transfer")
         return self._replication.propose(bodies)
+
+    def adopt(self, bodies: Sequence[tuple[EntryType, bytes]]) -> None:
+        """Append entries that another copy of this one-member group has made. Raises as `propose` does.
+
+        Of a CONFIG entry only the cluster version counts, because the other copy has its own name and address.
+        """
+        self._require_leader()
+        state = self._state
+        for kind, body in bodies:
+            if kind is EntryType.CONFIG:
+                version = max(self.configuration_codec.decode(body)[0].version, state.configuration.version)
+                raised = attrs.evolve(state.configuration, version=version)
+                self._replication.append_configuration(raised, state.addresses)
+            else:
+                self._replication.propose([(kind, body)])
 
     def change_members(self, wanted: Configuration, addresses: Addresses) -> LogIndex:
         """Start to change the members to those of `wanted`, and return the index of the change's first entry.

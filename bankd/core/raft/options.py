@@ -31,6 +31,8 @@ class RaftOptions:
     uncommitted_bytes_max: int = 64 << 20  # more proposals are refused, so that memory stays bounded without a quorum
     reads_waiting_max: int = 1024  # read requests that wait on one node; each can stand for many reads
     preferred_leaders: tuple[NodeId, ...] = ()  # They break a tie when a leadership transfer names no target.
+    # The only member begins its term without a no-op, so that its log stays equal to one that it copies (`Raft.adopt`).
+    leads_without_noop: bool = False
 
     def __attrs_post_init__(self) -> None:
         for field in attrs.fields(RaftOptions):

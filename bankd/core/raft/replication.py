@@ -76,6 +76,12 @@ class Replication:
     def start_leading(self) -> None:
         """Start a term as leader: append a no-op, and probe every other member."""
         log = self._state.log
+        is_alone = not self._state.other_members
+        if self._state.options.leads_without_noop and is_alone and log.stable_index == log.last_index:
+            # The no-op guards against another leader that overwrites an older entry (5.4.2). There can be none.
+            self._noop_index, self._uncommitted_bytes = log.last_index, 0
+            log.commit_to(log.last_index)
+            return
         self._noop_index = LogIndex(log.last_index + 1)
         noop_bytes = ENTRY_OVERHEAD_BYTES
         self._uncommitted_bytes = log.bytes_between(log.commit_index, log.last_index) + noop_bytes

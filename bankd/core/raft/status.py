@@ -104,6 +104,10 @@ class RaftStatus:
         return state.configurations.added_index(state.node_id, state.joined_with)
 
     @property
+    def leads_without_noop(self) -> bool:
+        return self._state.options.leads_without_noop
+
+    @property
     def configuration_codec(self) -> ConfigurationCodec:
         return self._state.configurations.codec
 

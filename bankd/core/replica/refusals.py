@@ -55,6 +55,11 @@ def deadline_passed(leader_id: NodeId | None) -> Refusal:
     )
 
 
+def standby() -> Refusal:
+    message = "this instance does not own its archive at present; nothing was written"
+    return Refusal(Code.UNAVAILABLE, "BACKUP_BEHIND", message, retryable=True)
+
+
 def overloaded() -> Refusal:
     return Refusal(
         Code.RESOURCE_EXHAUSTED,

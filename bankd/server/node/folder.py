@@ -17,6 +17,7 @@ from bankd.base.config import Config, Role
 from bankd.base.config.load import Fault, GivenValue, ParsedFile, from_environ, from_overrides, merge
 from bankd.base.config.settings import ListenSection
 from bankd.errors import ConfigInvalid, DataDirForeign, DataDirUnusable, DiskFailed
+from bankd.storage.fetched_data_dir import coming_identity
 from bankd.storage.files.disk import Disk, OsDisk
 from bankd.storage.files.file_names import (
     FORMER,
@@ -32,7 +33,6 @@ from bankd.storage.files.file_names import (
 )
 from bankd.storage.files.identity import Identity, restored_cluster_id
 from bankd.storage.imported_data_dir import require_no_import
-from bankd.storage.install_data_dir import read_identity
 from bankd.storage.replica.start import cluster_id_of
 
 NODE_ID: Final = "n1"  # These two are the names that `bankd init` gives.
@@ -62,8 +62,8 @@ def find_identity(disk: Disk, path: Path) -> Identity | None:
     """
     try:
         names = disk.listdir(path)
-        if META in names:
-            return read_identity(disk, path)
+        if (identity := coming_identity(disk, path)) is not None:
+            return identity
     except DiskFailed as error:
         raise DataDirUnusable(f"the data directory cannot be used: {error}") from error
     require_no_import(path, names)

@@ -110,11 +110,14 @@ class Catalog:
 
     def base(self, name: str) -> Work[bytes]:
         """Return a base. Bases grow with the bank, so the size limit comes from the base's own footer."""
-        footer = yield from io_step(partial(self.store.get_end, name, FOOTER_BYTES))
         # If the footer is invalid, return the data anyway. The snapshot reader then reports what is damaged.
-        if (size_bytes := sealed_bytes(footer or b"")) is None:
+        if (size_bytes := (yield from self.base_bytes(name))) is None:
             return (yield from self.get(name, objects.LOG_BYTES_MAX))
         return (yield from self._get_whole(name, size_bytes))
+
+    def base_bytes(self, name: str) -> Work[int | None]:
+        """Return the size of a base according to its footer, or None if that is missing or damaged."""
+        return sealed_bytes((yield from io_step(partial(self.store.get_end, name, FOOTER_BYTES))) or b"")
 
     def summary(self, timeline: int, first_index: int) -> Work[LogSummary]:
         name = objects.log_name(timeline, first_index)
@@ -169,11 +172,14 @@ class Catalog:
             )
         return None
 
-    def survey(self, *, for_last_moment: bool = False) -> Work[tuple[list[Timeline], list[str]]]:
+    def survey(
+        self, *, for_last_moment: bool = False, is_brief: bool = False
+    ) -> Work[tuple[list[Timeline], list[str]]]:
         """Return the timelines, and a message for each damaged object that belongs to none (BANK, FORKS, CHOICE).
 
         Pass `for_last_moment` if only the bank's latest state is needed. Older timelines are then skipped, provided
-        that the recent ones clearly identify the bank. Raises ArchiveUnusable if there is no archive.
+        that the recent ones clearly identify the bank. `is_brief` is as for `timeline`. Raises ArchiveUnusable if there
+        is no archive.
         """
         damages: list[str] = []
         bank = yield from _catch_damage(self.bank(), damages)
@@ -182,16 +188,16 @@ class Catalog:
             raise ArchiveUnusable(f"there is no archive in {self.store.location} ({advice})")
         numbers = yield from self.numbers()
         if for_last_moment and len(numbers) > RECENT_TIMELINES:
-            recent = yield from self._quick_survey(numbers)
+            recent = yield from self._quick_survey(numbers, is_brief)
             if recent:
                 return recent, damages
-        timelines = yield from together(*map(self.timeline, numbers))
+        timelines = yield from together(*[self.timeline(number, is_brief=is_brief) for number in numbers])
         # Read the marks last. A shipper updates FORKS before it appends to a forked timeline, so this order cannot see
         # the appended log and miss the entry in FORKS.
         marks = yield from self.marks()
         return [attrs.evolve(timeline, marks=marks) for timeline in timelines], [*damages, *marks.damages]
 
-    def _quick_survey(self, numbers: list[int]) -> Work[list[Timeline] | None]:
+    def _quick_survey(self, numbers: list[int], is_brief: bool) -> Work[list[Timeline] | None]:
         """Read only the newest timelines and those that the marks name. Return None if a full survey is needed.
 
         Apart from a late upload (see RECENT_TIMELINES), no other timeline can be a head, because a shipper records an
@@ -200,7 +206,7 @@ class Catalog:
         """
         marks = yield from self.marks()
         wanted = {*numbers[-RECENT_TIMELINES:], *marks.numbers}
-        found = yield from together(*[self.timeline(number) for number in numbers if number in wanted])
+        found = yield from together(*[self.timeline(one, is_brief=is_brief) for one in numbers if one in wanted])
         if marks.damages or marks != (yield from self.marks()):
             return None
         timelines = [attrs.evolve(timeline, marks=marks) for timeline in found]
@@ -229,8 +235,14 @@ class Catalog:
             found.pop()  # A shipper has created the folder, but has not stored its ORIGIN yet.
         return list(range(1, found[-1] + 1)) if found else []
 
-    def bases(self, timeline: int) -> Work[list[int]]:
-        return objects.numbers_in((yield from self.names(f"{objects.folder_of(timeline)}/base")))
+    def bases(self, timeline: int, oldest: int = 0) -> Work[list[int]]:
+        """Return the indexes of the bases from `oldest` on, or of all if there is none. A busy month has 100,000."""
+        folder = f"{objects.folder_of(timeline)}/base"
+        recent = objects.numbers_in((yield from self.names(folder, f"{oldest:020}"))) if oldest else []
+        return recent or objects.numbers_in((yield from self.names(folder)))
+
+    def current(self, timeline: int) -> Work[Current | None]:
+        return self._read_optional(Current, objects.current_name(timeline))
 
     def log_objects(self, timeline: int, after: int = 0) -> Work[list[int]]:
         """Return the first indexes of the log objects, if they are greater than `after`."""
@@ -262,7 +274,7 @@ class Catalog:
         start = max(bisect_right(first_indexes, base + 1) - 1, 0)
         return {first: cold_by_name[f"{first:020}"] for first in first_indexes[start:]}
 
-    def timeline(self, number: int, *, may_stop_at_hole: bool = False) -> Work[Timeline]:
+    def timeline(self, number: int, *, may_stop_at_hole: bool = False, is_brief: bool = False) -> Work[Timeline]:
         """Read where a timeline starts and ends. By default, this takes a few requests, however long the timeline is.
 
         Damage is reported in the result's `damages`. The caller must fill in its `marks`.
@@ -274,13 +286,15 @@ class Catalog:
         listing, by going from one log object to the next, beginning at CURRENT. That costs one request for each object,
         up to FOLLOWED_OBJECTS_MAX. The search also mistakes a missing object for the end of the log. So pass the flag
         only if the caller knows how far it has shipped, and would notice the loss.
+
+        With `is_brief`, the result may have only the two newest bases, and then starts at the older of them.
         """
         damages: list[str] = []
         origin, current = yield from together(
             _catch_damage(self.read(Origin, objects.origin_name(number)), damages),
-            _catch_damage(self._read_optional(Current, objects.current_name(number)), damages),
+            _catch_damage(self.current(number), damages),
         )
-        bases = yield from self.bases(number)
+        bases = yield from self.bases(number, current.earlier_base if is_brief and current else 0)
         start, (last_object, summary) = yield from together(
             self._start(number, bases, origin, damages), self._last_object(number, current, damages, may_stop_at_hole)
         )
@@ -311,9 +325,9 @@ class Catalog:
         if current is not None and current.base > max(bases, default=0):
             damages.append(str(objects.missing(objects.base_name(number, current.base))))
         serial = None if summary is None else summary.serial
-        return Timeline(
-            number, origin, current, tuple(bases), start, end, last_object, tuple(damages), serial, is_sealed=is_sealed
-        )
+        last = summary if last_object else origin
+        timeline = Timeline(number, origin, current, tuple(bases), start, end, last_object, tuple(damages), serial)
+        return attrs.evolve(timeline, is_sealed=is_sealed, owner=None if last is None else last.owner)
 
     def _reconstruct_end(
         self, number: int, current: Current | None, start: Point | None, end: Point, known: list[Point]

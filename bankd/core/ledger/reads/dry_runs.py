@@ -111,7 +111,7 @@ class DryRuns:
         excerpt, index = copy.excerpt, copy.index
         if copy.due.holds:
             # An entry without commands only expires the due holds.
-            _, freed = yield from decide(self._make_ledger, copy.due, index, [], Names(set(excerpt.accounts)))
+            _, freed, _ = yield from decide(self._make_ledger, copy.due, index, [], Names(set(excerpt.accounts)))
             excerpt.overwrite(freed, names)
         # The order matters for a tenant. Records are hidden before the carried changes are added, and accounts after.
         retried = retried_rows(query.within, excerpt, query.commands) if query.within else []

@@ -32,8 +32,8 @@ from bankd.wire.requests import Write, decode_request
 log = logging.getLogger("bankd.node.audit")
 
 # Calls of these methods are logged with their result, but CREATE_ACCOUNT only with an opening balance. Other calls are
-# logged only if they are denied. That includes CONFIRM_BACKUP, which a shipper sends for each wait of a client.
-_ACTIONS: Final = ADMINISTRATIVE - {Method.CONFIRM_BACKUP}
+# logged only if they are denied. That includes the two that a shipper may send for each call of a client.
+_ACTIONS: Final = ADMINISTRATIVE - {Method.CONFIRM_BACKUP, Method.FOLLOW_ARCHIVE}
 AUDITED_METHODS: Final = _ACTIONS | {Method.CREATE_ACCOUNT}
 # A larger request is logged only by its size, because even an unauthorized client could make the node decode it.
 DECODED_BYTES_MAX: Final = 4096

@@ -8,8 +8,14 @@ their calls again, and these get new tickets.
 Two kinds of calls wait for a ticket:
 
 - WaitForBackup, which is `bank.backup.wait` in the client of a cluster.
-- With `backup_wait` (`is_on`), each write and each read whose answer may show an unconfirmed write. Stale reads are
-  exempt, and so are the calls of operators and of the shipper itself.
+- With `backup_wait` (`is_on`), each write, and each read that may show an unconfirmed entry or that finds no *lease*.
+  Stale reads are exempt, and so are the calls of operators and of the shipper itself.
+
+A confirmed ticket gives a lease, which ends LEASE_S after the ticket was handed out. Whoever takes the bank over from
+this node stores nothing new until that time is over (shipper/ownership.py), so a read within the lease is fresh.
+
+A node that `follows` the archive has no lease, and makes no entries. Its calls are parked here, and standby.py runs
+them after their ticket is confirmed.
 
 With `backup_wait`, the gate also refuses calls before they begin:
 
@@ -27,18 +33,18 @@ This module does no I/O, so that the random histories of tests/shipper can run i
 from collections import deque
 from collections.abc import Callable
 from math import inf
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, Protocol
 
 import attrs
 
 from bankd.base.text.shell import shell_word
-from bankd.core.ledger.queries import ReadLog
+from bankd.core.ledger.queries import ListChanges, ReadLog
 from bankd.core.replica import refusals
 from bankd.core.replica.effects import Result
 from bankd.errors import ArchiveForked, BackupBehind, BankReplaced, Code, NoBackup, Refusal
 from bankd.server.node.replica_driver.calls import PendingCall
 from bankd.types import Stale
-from bankd.values.backup_tickets import BACKUP_CAUSE_KEY, BackupTicket, ConfirmBackup
+from bankd.values.backup_tickets import BACKUP_CAUSE_KEY, LEASE_S, BackupTicket, ConfirmBackup, Standing
 from bankd.wire.reads import Read
 from bankd.wire.requests import Request, Write
 
@@ -46,6 +52,9 @@ POLL_S: Final = 1.0  # how long a shipper's poll waits for a new ticket
 STANDBY_AFTER_S: Final = 2 * POLL_S  # If the active shipper has not polled for so long, the others get the tickets.
 NO_SHIPPER_S: Final = 3 * POLL_S  # If no shipper has polled for so long, there is none.
 OVERDUE_S: Final = 3.0
+RENEW_S: Final = 0.7 * LEASE_S  # A read that finds a lease of this age asks for the next one, so that none has to wait.
+PARKED_AGAIN_S: Final = 0.2  # how often a standby asks again for the calls that wait for an expiry or a takeover
+EXPIRY_OVERDUE_S: Final = 2.0  # An owner that runs has stored the expiry of a hold by then.
 ASK_AGAIN_S: Final = 2.0  # how often to ask whether a person has ended a fork
 # A held call fails this long before its deadline, so that its caller learns the cause instead of just timing out.
 BEFORE_DEADLINE_S: Final = 0.2
@@ -67,8 +76,10 @@ _TWO_ARCHIVES: Final = Refusal(
 
 class _Ticket(NamedTuple):
     number: int
-    write_index: int  # the ledger's when the ticket was handed out
+    applied_index: int  # when the ticket was handed out
     wanted_s: float  # since when a caller has waited for it
+    issued_s: float  # when it was handed out, by the monotonic clock
+    issued_ns: int  # the same by the wall clock
 
 
 class _Held(NamedTuple):
@@ -77,11 +88,46 @@ class _Held(NamedTuple):
     result: Result | BackupTicket
 
 
+class _Parked(NamedTuple):
+    ticket: int
+    call: PendingCall
+    is_new_write: bool  # It was tried, and would record something.
+    since_ns: int  # A read must show the holds as expired that were due at this time.
+
+
+class Ledger(Protocol):
+    """What the gate needs of its node."""
+
+    @property
+    def applied_index(self) -> int: ...
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether the bank has no account. Its archive then has no owner, so it gets no lease."""
+
+    @property
+    def next_expiry_ns(self) -> int | None:
+        """When the next hold is due, or None if there is none, or if the node has no room for that entry."""
+
+    def is_archived(self, index: int) -> bool:
+        """Return whether the archive has the node's whole log, given that it has it up to this index."""
+
+    def set_passive(self, *, is_passive: bool) -> None:
+        """Stop or resume making entries."""
+
+    def run(self, call: PendingCall) -> None:
+        """Run a parked call. A passive node only tries a write, and parks it again if it is a new one."""
+
+
 def shows_writes(request: Request) -> bool:
     """Return whether the answer to a request must wait for the backup of the writes before it."""
     if isinstance(request, Read):
         return not isinstance(request.mode, Stale) and not isinstance(request.query, ReadLog)
     return isinstance(request, Write)
+
+
+def _is_stale(request: Request) -> bool:
+    return isinstance(request, Read) and isinstance(request.mode, Stale)
 
 
 @attrs.define(eq=False, kw_only=True)
@@ -95,12 +141,17 @@ class BackupGate:
     _first_ticket: int
     _held_reads_max: int
     _shows_problems: bool
-    _write_index: Callable[[], int]  # returns the log index of the last applied write of a client
+    _ledger: Ledger
     _now_s: Callable[[], float]
+    _wall_ns: Callable[[], int]
     _answer: Callable[[PendingCall, Result | BackupTicket], None]
     is_on: bool = False
     archive: str | None = None  # the path or URL of the awaited archive, if it is known; only for messages
-    _stored_index: int = _UNCONFIRMED  # the `write_index` of the last confirmed ticket
+    follows: bool = False
+    is_closed: bool = False  # The node is about to release the archive, so it takes no further lease.
+    _stored_index: int = _UNCONFIRMED  # the `applied_index` of the last confirmed ticket
+    _lease: _Ticket | None = None
+    _parked: list[_Parked] = attrs.Factory(list)
     _last_ticket: int = attrs.Factory(lambda self: self._first_ticket, takes_self=True)  # the last one handed out
     _tickets: deque[_Ticket] = attrs.Factory(lambda: deque(maxlen=TICKETS_MAX))  # handed out, and not yet confirmed
     _wanted_s: float = inf  # since when a further ticket is needed; inf if none is
@@ -123,7 +174,7 @@ class BackupGate:
     @property
     def is_active(self) -> bool:
         """Whether `tick` has anything to do."""
-        return bool(self.is_on or self._held or self._polls)
+        return bool(self.is_on or self._held or self._parked or self._polls)
 
     @property
     def is_confirmed(self) -> bool:
@@ -133,7 +184,47 @@ class BackupGate:
     @property
     def may_show_all(self) -> bool:
         """Whether a read may be answered from the ledger at once. Any thread may ask."""
-        return not self.is_on or (self._write_index() <= self._stored_index and self._final_refusal() is None)
+        return not self.is_on or (self._covers(self._lease, RENEW_S) and self._final_refusal() is None)
+
+    @property
+    def standing(self) -> Standing:
+        if self.is_closed:
+            return Standing.CLOSED
+        if self.follows:
+            return max(map(self._need_of, self._parked), default=Standing.FOLLOWS)
+        return Standing.ACTIVE if self.is_confirmed or not self.is_on else Standing.FOLLOWS
+
+    def _need_of(self, parked: _Parked) -> Standing:
+        if parked.is_new_write:
+            return Standing.WRITES
+        overdue_ns = min(parked.since_ns, self._wall_ns() - int(EXPIRY_OVERDUE_S * 1e9))
+        return Standing.EXPIRES if self._waits_for_expiry(parked.call, overdue_ns) else Standing.READS
+
+    def _waits_for_expiry(self, call: PendingCall, time_ns: int) -> bool:
+        expiry_ns = self._ledger.next_expiry_ns
+        return isinstance(call.request, Read) and expiry_ns is not None and expiry_ns <= time_ns
+
+    def _covers(self, ticket: _Ticket | None, age_s_max: float = LEASE_S) -> bool:
+        """Return whether a ticket is young, and stands for the present state.
+
+        Both clocks must agree. The monotonic one may stand still while the machine sleeps, and the other may be set.
+        """
+        if (
+            ticket is None
+            or ticket.applied_index < self._ledger.applied_index
+            or self.is_closed
+            or self._ledger.is_empty
+        ):
+            return False
+        return self._now_s() - ticket.issued_s < age_s_max and 0 <= self._wall_ns() - ticket.issued_ns < age_s_max * 1e9
+
+    def set_following(self, *, follows: bool) -> None:
+        """Become a standby, or stop being one. A standby's answers that were made as the owner are void."""
+        self.follows = follows
+        self._ledger.set_passive(is_passive=follows)
+        if follows:
+            self._lease = None
+            self._release(lambda held: not isinstance(held.result, BackupTicket), refusals.standby())
 
     def switch(self, *, is_on: bool) -> None:
         """Turn `backup_wait` on or off."""
@@ -153,7 +244,7 @@ class BackupGate:
 
     def start_over(self) -> None:
         """Forget all confirmations, and those that are on their way. Ask for a new one."""
-        self._stored_index = _UNCONFIRMED
+        self._stored_index, self._lease = _UNCONFIRMED, None
         self._first_ticket = self._last_ticket
         self._tickets.clear()
         self._ask()
@@ -165,27 +256,52 @@ class BackupGate:
         if not shows_writes(request):
             return None
         refusal = self._final_refusal()
-        is_overdue = self._now_s() > (self._tickets[0].wanted_s if self._tickets else self._wanted_s) + OVERDUE_S
         if not isinstance(request, Write):
-            return refusal or (self._behind() if is_overdue and not self.may_show_all else None)
-        if refusal is None and (is_overdue or not self.is_confirmed):
+            return refusal or (self._behind() if self._is_overdue and not self._covers(self._lease) else None)
+        if refusal is None and (self._is_overdue or not (self.is_confirmed or self.follows)):
             refusal = self._behind()
         return refusal and _not_written(_for_write(refusal))
 
+    @property
+    def _is_overdue(self) -> bool:
+        return self._now_s() > (self._tickets[0].wanted_s if self._tickets else self._wanted_s) + OVERDUE_S
+
     def holds(self, call: PendingCall, result: Result) -> bool:
-        """With `backup_wait`, take over an answer that may show an unconfirmed write. Return whether it did so."""
-        write_index = self._write_index()
+        """With `backup_wait`, take over an answer that may be unconfirmed or outdated. Return whether it did so."""
         is_failure = isinstance(result, Refusal) and result.retryable  # It says nothing about the ledger.
-        if write_index <= self._stored_index or is_failure or not shows_writes(call.request):
+        if is_failure or not (shows_writes(call.request) or self._holds_stale_feed(call.request)):
             return False
-        if isinstance(call.request, Read):
-            if self._held_reads >= self._held_reads_max:
-                self._answer(call, self._behind())
-                return True
-            self._held_reads += 1
-        is_covered = self._tickets and write_index <= self._tickets[-1].write_index
-        self._held.append(_Held(self._last_ticket if is_covered else self._ask(), call, result))
+        if self._covers(self._lease):
+            if not (self._tickets or self._covers(self._lease, RENEW_S)):
+                self._ask()
+            return False
+        is_read = isinstance(call.request, Read)
+        if is_read and self._held_reads >= self._held_reads_max:
+            self._answer(call, self._behind())
+        elif not self.follows:
+            self._held_reads += is_read
+            is_covered = self._tickets and self._covers(self._tickets[-1])
+            self._held.append(_Held(self._last_ticket if is_covered else self._ask(), call, result))
+        elif is_read:
+            self.park(call)
+        else:  # The write was proposed just before this node lost the archive.
+            self._answer(call, _outcome_unknown(refusals.standby()))
         return True
+
+    def _holds_stale_feed(self, request: Request) -> bool:
+        """Return whether to hold even a stale page of the change feed, which is done only while the store works.
+
+        The next owner uses the index of an entry that was never stored again, so a watch must not get past it.
+        """
+        if not (isinstance(request, Read) and isinstance(request.query, ListChanges)) or self.follows:
+            return False
+        is_ahead = self.is_confirmed and self._ledger.applied_index > self._stored_index
+        return is_ahead and not self._is_overdue and self._final_refusal() is None
+
+    def park(self, call: PendingCall, *, is_new_write: bool = False) -> None:
+        """Keep a call of a standby until the archive has been read again, or until this node owns it."""
+        self._held_reads += isinstance(call.request, Read)
+        self._parked.append(_Parked(self._ask(), call, is_new_write, self._wall_ns()))
 
     def wait(self, call: PendingCall) -> None:
         """Take a call of WaitForBackup. It always needs a new ticket, because this node may lack the newest writes."""
@@ -203,7 +319,8 @@ class BackupGate:
         """Return the ticket to hand out, or 0 if all are confirmed. One ticket serves all calls since the last poll."""
         if self._wanted_s < inf:
             self._last_ticket += 1
-            self._tickets.append(_Ticket(self._last_ticket, self._write_index(), self._wanted_s))
+            index = self._ledger.applied_index
+            self._tickets.append(_Ticket(self._last_ticket, index, self._wanted_s, self._now_s(), self._wall_ns()))
             self._wanted_s = inf
         return self._last_ticket if self._tickets else 0
 
@@ -253,13 +370,57 @@ class BackupGate:
 
     def _settle(self, request: ConfirmBackup) -> None:
         """Answer the calls of the confirmed tickets: with their results, or with the shipper's conflict."""
-        conflict = Refusal(Code.UNAVAILABLE, request.reason, self._problem(request)) if request.reason else None
+        refusal = Refusal(Code.UNAVAILABLE, request.reason, self._problem(request)) if request.reason else None
+        conflict = None if request.followed_index else refusal
+        if not self._tickets or self._tickets[0].number > request.confirmed:
+            return  # Another shipper has confirmed them, and may have known more.
         while self._tickets and self._tickets[0].number <= request.confirmed:
             ticket = self._tickets.popleft()
-            self._stored_index = ticket.write_index if conflict is None else _UNCONFIRMED
-            self._conflict = conflict
-            self._ask_again_s = inf if conflict is None else self._now_s() + ASK_AGAIN_S
+        if request.followed_index:
+            self.set_following(follows=True)
+            if not self._ledger.is_archived(request.followed_index):
+                self._ask()
+                return
+        elif conflict is None and self.follows:
+            self.set_following(follows=False)
+        self._stored_index = ticket.applied_index if conflict is None else _UNCONFIRMED
+        self._lease = ticket if conflict is None and not self.follows else None
+        self._conflict = conflict
+        self._ask_again_s = inf if conflict is None else self._now_s() + ASK_AGAIN_S
         self._release(lambda held: held.ticket <= request.confirmed, conflict or self._two_archives())
+        if conflict is not None:
+            self._refuse_parked(lambda parked: parked.ticket <= request.confirmed, conflict)
+        elif refusal is not None:  # It may not take the archive over.
+            self._refuse_parked(lambda parked: self._need_of(parked) >= Standing.EXPIRES, refusal)
+        if conflict is None:
+            self._run_parked(request.confirmed)
+
+    def _run_parked(self, confirmed: int) -> None:
+        """Run the parked calls that the confirmation is enough for. An owner's answers pass through `holds` anyway."""
+
+        def is_due(parked: _Parked) -> bool:
+            is_checked = not self.follows or (parked.ticket <= confirmed and not parked.is_new_write)
+            return is_checked and not self._waits_for_expiry(parked.call, parked.since_ns)
+
+        for call in self._unpark(is_due):
+            self._ledger.run(call)
+        if self._parked:
+            self._ask_again_s = self._now_s() + PARKED_AGAIN_S
+
+    def _refuse_parked(self, is_due: Callable[[_Parked], bool], refusal: Refusal) -> None:
+        for call in self._unpark(is_due):
+            self._answer(call, _not_written(_for_write(refusal)) if isinstance(call.request, Write) else refusal)
+
+    def _unpark(self, is_due: Callable[[_Parked], bool]) -> list[PendingCall]:
+        parked, self._parked = self._parked, []
+        due = []
+        for one in parked:
+            if is_due(one):
+                self._held_reads -= isinstance(one.call.request, Read)
+                due.append(one.call)
+            else:
+                self._parked.append(one)
+        return due
 
     # Endings
 
@@ -273,16 +434,27 @@ class BackupGate:
         if self.is_on and now_s >= self._ask_again_s:
             self._ask_again_s = inf
             self._ask()
-        if not self._held:
+        if self._parked and not self.follows:
+            self._run_parked(0)
+        if not (self._held or self._parked):
             return
+
+        def is_late(waiting: _Held | _Parked) -> bool:
+            return now_s + BEFORE_DEADLINE_S >= waiting.call.deadline_ns / 1e9
+
+        self._release(lambda held: _is_stale(held.call.request) and (self._is_overdue or is_late(held)), None)
         if self.is_on and (refusal := self._final_refusal()) is not None:
-            self._release(lambda _: True, refusal)
-        self._release(lambda held: now_s + BEFORE_DEADLINE_S >= held.call.deadline_ns / 1e9, self._behind())
+            self._refuse_waiting(lambda _: True, refusal)
+        self._refuse_waiting(is_late, self._behind())
 
     def refuse_all(self, refusal: Refusal) -> None:
         """End all calls that wait here, as when the node shuts down or no longer leads."""
         self._end_polls(refusal)
-        self._release(lambda _: True, refusal)
+        self._refuse_waiting(lambda _: True, refusal)
+
+    def _refuse_waiting(self, is_due: Callable[[_Held | _Parked], bool], refusal: Refusal) -> None:
+        self._release(is_due, refusal)
+        self._refuse_parked(is_due, refusal)
 
     def _end_polls(self, result: BackupTicket | Refusal) -> None:
         polls, self._polls = self._polls, []

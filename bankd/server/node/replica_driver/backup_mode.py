@@ -8,6 +8,9 @@ of the host binds only the clients at its port. Only the confirmations of one ar
 Two kinds of fresh reads do not wait: those of a folder that was just restored, so that a rehearsal can look at it, and
 those of a client that has declared its reads stale, as `bankctl --data` does on a stopped bank.
 
+A node *takes turns* with other instances of its bank (shipper/ownership.py) if it waits, and a process has opened it
+with `backup=`. That ends with the first write that does not wait, because the archive may lack it.
+
 A shipper that reaches the node over the network cannot write notes into the folder, so the node writes them for it.
 
 A node waits only if it is the only voter, because a cluster commits on several disks. A learner does not count, since
@@ -23,6 +26,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from bankd.core.replica import refusals
 from bankd.core.replica.effects import Result
 from bankd.errors import Code, NoBackup, NodeError, Refusal
 from bankd.server.node.io.environment import Environment
@@ -35,7 +39,7 @@ from bankd.storage.files.shipper_files import forget_archives, has_archive, inde
 from bankd.values.backup_tickets import ConfirmBackup
 from bankd.wire.methods import Feature
 from bankd.wire.reads import Read
-from bankd.wire.requests import Request
+from bankd.wire.requests import Request, Write
 
 _NOT_BACKED_UP: Final = Refusal(Code.FAILED_PRECONDITION, NoBackup.reason, "cluster.backed_up is not set on the leader")
 _OTHER_ARCHIVE: Final = Refusal(Code.FAILED_PRECONDITION, NoBackup.reason, "the folder waits for another archive")
@@ -86,6 +90,8 @@ class BackupMode:
         self._other_choosers: set[Replies] = set()  # the clients whose choice differs from `_waits_by_default`
         self._stale_readers: set[Replies] = set()
         self._may_answer_early = not environment.backup_wait  # at any time during this start
+        self._may_take_turns = self._is_opened_with_archive
+        self._has_answered_early = not environment.backup_wait
         self._is_clean = False  # No client has been told of a write that the archive lacks.
         if self._may_wait and not is_only_voter() and not self._follows_members:
             self._become_cluster()
@@ -105,6 +111,10 @@ class BackupMode:
             | (Feature.ARCHIVE_BEGUN if is_begun else 0)
             | (Feature.CHOOSES_BACKUP_WAIT if self._is_shared else 0)
         )
+
+    @property
+    def takes_turns(self) -> bool:
+        return self._may_take_turns and self._gate.is_on and not self._has_answered_early
 
     @property
     def forbids_new_members(self) -> bool:
@@ -137,6 +147,7 @@ class BackupMode:
         """Take note of what a client of a shared folder has chosen in its Hello."""
         if not self._is_shared:  # The clients of a server must not be able to halt it, or to skip its backup.
             return
+        self._may_take_turns |= bool(features & Feature.TAKES_TURNS)
         if features & Feature.READS_STALE:
             self._stale_readers.add(client)
         if not self._waits_by_default:
@@ -160,6 +171,9 @@ class BackupMode:
         self._other_choosers = {client for client in self._other_choosers if not client.closed}
         self._stale_readers = {client for client in self._stale_readers if not client.closed}
         self._gate.switch(is_on=self._has_archive and (self._waits_by_default or bool(self._other_choosers)))
+        if self._gate.follows and not self.takes_turns:
+            self._gate.set_following(follows=False)
+            self._gate.start_over()
 
     def _follow_members(self) -> None:
         is_alone = self._is_only_voter()
@@ -175,7 +189,12 @@ class BackupMode:
 
     def check(self, client: Replies, request: Request) -> Refusal | None:
         """Return why a new call cannot begin, or None."""
-        return self._gate.check(request) if self._waits(client, request) else None
+        if self._waits(client, request):
+            return self._gate.check(request)
+        if isinstance(request, Write) and not self._has_answered_early:
+            self._has_answered_early = True
+            self.update()
+        return None
 
     def holds(self, call: PendingCall, result: Result) -> bool:
         """Let the gate take over an answer that must wait for the archive. Return whether it did so."""
@@ -204,6 +223,8 @@ class BackupMode:
                 self._read_archive()  # The folder may have named this archive since the last look.
             if gate.is_on and call.request.archive != self._archive:
                 return gate.note_other_shipper() or _OTHER_ARCHIVE
+            if call.request.followed_index and not self.takes_turns:
+                return refusals.standby()  # The shipper does not know yet that this node no longer takes turns.
             self._has_had_shipper, self._restored_index = True, None
             self._note_shipper(call.request)  # This precedes the answers that the confirmation releases.
             gate.confirm(call, call.request)

@@ -36,6 +36,7 @@ class PendingCall:
     note: Note | None = None  # a callback that records the answer in the audit log or a trace
     rights: RightsLookup | None = None  # returns the caller's rights, if they must be checked again for the answer
     within: Within = ()  # the account prefixes that the caller could read when the call was admitted; () means all
+    origin: bytes = b""  # who has sent a write, if calls are checked
     missing: MissingCurrencies | None = None  # the payments of a write that were kept out of the log
 
     def check_rights(self) -> Refusal | None:
@@ -48,6 +49,14 @@ class PendingCall:
         if refusal is None and rights is not None and rights.read_prefixes and rights.read_prefixes != self.within:
             return RIGHTS_CHANGED
         return refusal
+
+
+@value_class
+class ResumedCall:
+    """A call that was parked in a standby, and runs now that the archive has been read (standby.py)."""
+
+    call: PendingCall
+    is_checked: bool  # The archive was read to its end after the call had arrived.
 
 
 class InternalCall:
