@@ -265,7 +265,10 @@ class Call:
 
 
 class Node:
-    """One start of a node, with its gate."""
+    """One start of a node, with its gate. It is the gate's `Ledger`, as far as a node that never follows needs one."""
+
+    is_empty = False
+    next_expiry_ns = None
 
     def __init__(self, world, bank):
         self.world, self.bank = world, bank
@@ -274,16 +277,24 @@ class Node:
             first_ticket=self.first_ticket,
             held_reads_max=4,
             shows_problems=True,
-            write_index=bank.write_index,
-            now_s=lambda: world.now_ns / S,
+            ledger=self,
+            now_s=self.monotonic_s,
+            wall_ns=lambda: world.now_ns,
             answer=self.answer,
         )
         self.is_alive = True
         self._calls = set()  # those without an answer
         world.repeat(self.tick, owner=self)
 
+    @property
+    def applied_index(self):
+        return self.bank.index
+
+    def monotonic_s(self):
+        return self.world.now_ns / S
+
     def new_call(self, request, on_answer):
-        self._calls.add(call := Call(request, self.world.now_ns + CALL_S * S, on_answer))
+        self._calls.add(call := Call(request, int((self.monotonic_s() + CALL_S) * S), on_answer))
         return call
 
     def answer(self, call, result):

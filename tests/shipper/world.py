@@ -64,6 +64,9 @@ class MemoryStore:
     def get(self, name, bytes_max=None):
         return self.objects[name][:bytes_max] if name in self.objects else None
 
+    def get_end(self, name, bytes_max):
+        return self.objects[name][-bytes_max:] if name in self.objects else None
+
     def listing(self, folder, after="", until=""):
         prefix = f"{folder}/" if folder else ""
         below = {name.removeprefix(prefix).partition("/")[0] for name in self.objects if name.startswith(prefix)}

@@ -16,13 +16,15 @@ class Node:
     """A gate with the mode on, whose start a shipper has confirmed."""
 
     def __init__(self):
-        self.now_s = self.write_index = 0
+        self.now_s = self.applied_index = 0
+        self.is_empty, self.next_expiry_ns = False, None
         self.gate = BackupGate(
             first_ticket=100,
             held_reads_max=2,
             shows_problems=True,
-            write_index=lambda: self.write_index,
+            ledger=self,
             now_s=lambda: self.now_s,
+            wall_ns=lambda: int(self.now_s * 10**9),
             answer=lambda call, result: setattr(call, "result", result),
         )
         self.gate.switch(is_on=True)
@@ -32,7 +34,7 @@ class Node:
         return SimpleNamespace(request=request, deadline_ns=10**15, result=None)
 
     def hold(self, request):
-        self.write_index += request is WRITE
+        self.applied_index += request is WRITE
         call = self.call(request)
         assert self.gate.holds(call, "answer")
         return call
@@ -89,7 +91,7 @@ def test_end_of_the_mode_leaves_no_call_waiting(node):
 
 def test_silent_shipper_stops_even_confirmed_reads_but_a_suspended_process_does_not(node):
     node.wait(3600, step_s=3600)
-    assert node.gate.may_show_all
+    assert node.gate.check(READ) is None
     node.wait(NO_SHIPPER_S)
     assert (node.gate.may_show_all, node.gate.check(READ).reason) == (False, "NO_BACKUP")
 
