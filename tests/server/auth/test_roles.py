@@ -30,7 +30,7 @@ MAY = {
     "GET_TURNOVER": "rtmoa", "GET_ROWS": "rtmoa",
     "GET_DIGEST": "oa", "TRANSFER_LEADERSHIP": "oa", "TRIGGER_SNAPSHOT": "oa", "READ_SNAPSHOT": "oa",
     "GET_MEMBERS": "rtmoa", "CHANGE_MEMBERS": "oa", "UPGRADE_CLUSTER": "oa", "READ_BLOCKS": "rtmoa", "READ_LOG": "oa",
-    "WAIT_FOR_BACKUP": "rtmoa", "CONFIRM_BACKUP": "oa",
+    "WAIT_FOR_BACKUP": "rtmoa", "CONFIRM_BACKUP": "oa", "FOLLOW_ARCHIVE": "oa",
 }  # fmt: skip
 
 

@@ -252,6 +252,6 @@ def _dry_runs():
 def _of_nodes():
     """Their requests may be empty, because a denial does not read them."""
     denied = "GET_MEMBERS GET_DIGEST TRANSFER_LEADERSHIP TRIGGER_SNAPSHOT READ_SNAPSHOT CHANGE_MEMBERS UPGRADE_CLUSTER"
-    denied += " READ_BLOCKS READ_LOG CONFIRM_BACKUP NONE RAFT MESH"
+    denied += " READ_BLOCKS READ_LOG CONFIRM_BACKUP FOLLOW_ARCHIVE NONE RAFT MESH"
     allowed = [(Method.GET_NODE_STATUS, {}, "cluster_version"), (Method.WAIT_FOR_BACKUP, {}, "NO_BACKUP")]
     return [*allowed, *[(Method[name], {}, DENIED) for name in denied.split()]]

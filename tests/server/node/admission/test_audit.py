@@ -29,6 +29,8 @@ from tests.server.node.admission.protected import (
 from tests.server.node.io.encryption import dial_tls, greet
 from tests.wire.tls.certificates import client
 
+OF_SHIPPERS = {Method.CONFIRM_BACKUP, Method.FOLLOW_ARCHIVE}  # A shipper sends them all the time.
+
 
 @pytest.fixture(autouse=True)
 def level(caplog):
@@ -58,7 +60,7 @@ def test_every_administrative_call_leaves_one_line_with_caller_and_result(certif
         for node_id in NODES:  # two of them forward most calls
             for token, who in ((TOKENS[Role.OPERATOR], "operator"), (TOKENS[Role.READER], "reader"), ("", "guest")):
                 caller = await connect(world, certificates, node_id, token, name="guest")
-                for method in sorted(ADMINISTRATIVE - {Method.TRANSFER_LEADERSHIP, Method.CONFIRM_BACKUP}):
+                for method in sorted(ADMINISTRATIVE - OF_SHIPPERS - {Method.TRANSFER_LEADERSHIP}):
                     lines(caplog)
                     await trio.sleep(0.2)  # more are not logged if they are refused
                     result = await reason(caller, method) or "OK"
@@ -77,7 +79,7 @@ def test_other_calls_leave_none(certificates, tokens, caplog):  # noqa: F811
         await world.start()
         await world.wait_leader()
         caller = await connect(world, certificates, NODES[0], TOKENS[Role.ADMIN])
-        for method in ALLOWED.keys() - ADMINISTRATIVE | {Method.CONFIRM_BACKUP}:  # A shipper sends it all the time.
+        for method in ALLOWED.keys() - ADMINISTRATIVE | OF_SHIPPERS:
             await reason(caller, method)
         assert lines(caplog) == []
 
