@@ -161,6 +161,7 @@ def run_backup(
             warn=printer.warn if once else partial(printer.warn_now, fields={}),
             inform=printer.note,
             report=report,
+            end_writes=context.end_writes,
         )
         try:
             shipped = shipping.ship(connect, archive)

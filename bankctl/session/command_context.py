@@ -194,6 +194,10 @@ class CommandContext:
         node.open()
         return node
 
+    def end_writes(self) -> bool:
+        """End the writes of a bank of --data that stops with this command. Return whether there is one."""
+        return self._node is not None and self._node.end_writes()
+
     def left_s(self) -> float | None:
         """Return the seconds left of --timeout. None means no overall limit, so each call uses the client's default.
 

@@ -38,6 +38,8 @@ from bankd.recovery.snapshot_check import SnapshotCheck, as_start_uses_it, check
 from bankd.recovery.start_forecast import NEW, Evidence, begins_too_late, continues_snapshot, forecast_start
 from bankd.storage.files.file_names import (
     DAMAGED_SUFFIX,
+    FETCHED,
+    FETCHING,
     FORMER,
     HISTORY,
     INDEX_SEGMENT,
@@ -262,6 +264,8 @@ def require_data_dir(path: Path) -> None:
         raise DataDirUnusable(
             f"`bankd force-new-cluster` was interrupted in {path}: the next `bankd serve` finishes it"
         )
+    if META not in names and (path / FETCHED / META).exists():
+        raise DataDirUnusable(f"{path} was being fetched from its archive: the next opening finishes that")
     require_no_import(path, names)
     if META_RESTORING in names:
         raise DataDirUnusable(f"a restore into {path} was interrupted: run the same `bankd restore` again")
@@ -296,8 +300,8 @@ def _unchecked_files(data_dir: Path, checked: Collection[Path]) -> list[FileLine
 def _unchecked_state(path: Path, data_dir: Path) -> str:
     """Return the state to report for an unchecked file, which says why it was skipped."""
     top_level_name = path.relative_to(data_dir).parts[0]
-    is_note = path.name in (LOCK, SERVER, RESTORE_TIME) or path.name.startswith(SHIPPER)
-    if is_note or path.suffix == TEMPORARY_SUFFIX or top_level_name == NEXT:
+    is_note = path.name in (LOCK, SERVER, FETCHING, RESTORE_TIME) or path.name.startswith(SHIPPER)
+    if is_note or path.suffix == TEMPORARY_SUFFIX or top_level_name in (NEXT, FETCHED):
         return NOT_READ_BACK
     if INDEX_SEGMENT.fullmatch(path.name) and top_level_name == HISTORY:
         return NOT_READ_BACK  # A starting node rebuilds a damaged index segment.
