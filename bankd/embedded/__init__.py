@@ -111,12 +111,14 @@ def open_bank(
         and `settings`, and another takes over when it exits. A URL is always shared. If the folder is deleted or
         replaced, calls raise `Unavailable` until you open it again. On Windows only the clients of one process can
         share a folder.
-      create: whether a missing or empty folder becomes a new bank. Pass False in production, so that a wrong path or a
-        volume that is not mounted is an error. A URL never makes a bank.
+      create: whether a missing or empty folder becomes a new bank, if the archive has none either. Pass False in
+        production, so that a wrong path or a volume that is not mounted is an error. A URL never makes a bank.
       backup: the bank's archive: a folder on another disk, or a URL such as "s3://acme/bank". A write is acknowledged
         once it is there, so it waits for three round trips to the store, and fails while the store is down.
-        `bankd restore` brings the bank back as of any moment. Opening waits up to 60 seconds for the archive's first
-        snapshot. While the backup has a problem, the logger "bankd.backup" warns.
+        So do fresh reads. A missing or outdated folder is fetched from the archive. If another instance runs, this one
+        takes over at its first write with a new id. `bankd restore` brings the bank back as of any moment. Opening
+        waits up to 60 seconds for the archive's first snapshot. While the backup has a problem, the logger
+        "bankd.backup" warns.
       backup_interval_s: the seconds between two uploads, from 0.1 to 3,600. It needs `backup_wait=False`. The default
         is 1.
       backup_wait: pass False to get answers before the archive has the writes. A lost disk then loses the last
@@ -132,13 +134,13 @@ def open_bank(
         means that it was not shared with this process within `timeout_s`.
       DataDirUnusable: the folder cannot be used, or it holds no bank and `create` is False.
       ArchiveUnusable: `backup` names a wrong place, or the key is wrong. Its subclass `ArchiveForeign` means that the
-        archive holds another bank, which may be the one whose folder was lost. A bank that has shipped there before
-        opens, and warns.
-      BankReplaced: the folder is out of date, as after a move or a restore. From then on it takes no writes.
-        It still opens without `backup` and with `backup_wait=False`, for reads.
+        archive holds another bank, or one that cannot be fetched because it may still be paying. A bank that has
+        shipped there before opens, and warns.
+      BankReplaced: the folder is out of date, and cannot be fetched again without a risk of losing writes. From then on
+        it takes no writes. It still opens without `backup` and with `backup_wait=False`, for reads.
       BankError: a process of an older release runs the shared folder, and does not wait for its archive
         (`PROGRAM_TOO_OLD`).
-      ArchiveUnreachable: the bank is empty, and the store does not say whether it holds one.
+      ArchiveUnreachable: the folder is missing or empty, and the store does not answer.
       NodeError: the bank cannot start for another reason, which the message explains.
     """
     hide_token_in(options)
