@@ -119,7 +119,8 @@ def identity(module_name, name):
         (
             "bankd.errors",
             "errors node_errors",
-            "HandshakeRefused MustJoin MustRefill MustRestart ProtocolError TlsFailed Unbalanced UsageError",
+            "HandshakeRefused MustInstall MustJoin MustRefill MustRestart ProtocolError "
+            "ReplacedOutcomeUnknown ReplacedUnavailable TlsFailed Unbalanced UsageError",
         ),
         ("bankd.status", "status", "Newcomer SnapshotPart"),
     ],

@@ -8,7 +8,7 @@ usual. A write is tried as a dry run. If that records nothing, as with a repeate
 answer. Otherwise the write is parked again, and waits until the shipper has taken the archive over.
 """
 
-from typing import TYPE_CHECKING, Final
+from typing import Final, Protocol
 
 import attrs
 
@@ -16,28 +16,47 @@ from bankd.core.ledger.commands import Outcome, TransfersDone, Unreadable
 from bankd.core.ledger.queries import DryRun, DryRunDone, LogPage
 from bankd.core.raft.messages import EntryType
 from bankd.core.replica import refusals
+from bankd.core.replica.core import Replica
 from bankd.core.replica.effects import ReadDone, Result
-from bankd.core.replica.events import Calls, DigestCall, ReadCall, ReplicaCall
+from bankd.core.replica.events import Calls, DigestCall, ReadCall, ReplicaCall, WriteCall
 from bankd.errors import Code, MustInstall, Refusal
+from bankd.server.node.io.receiver import Receiver
+from bankd.server.node.replica_driver.backup_gate import BackupGate
+from bankd.server.node.replica_driver.backup_mode import BackupMode
 from bankd.server.node.replica_driver.calls import PendingCall, ResumedCall
+from bankd.server.node.replica_driver.loop import ReplicaLoop
 from bankd.types import LogIndex, Stale
 from bankd.values.backup_tickets import FollowArchive
 from bankd.values.copies import evolve
 from bankd.wire.reads import Read
 from bankd.wire.requests import Write
 
-if TYPE_CHECKING:
-    from bankd.server.node.replica_driver.node import Node
-
 _CANNOT_FOLLOW: Final = Refusal(
     Code.FAILED_PRECONDITION, "CANNOT_FOLLOW", "these entries do not continue the log of this start of the node"
 )
 
 
+class Node(Protocol):
+    """What is needed here of the node in node.py, which imports this module."""
+
+    replica: Replica
+    loop: ReplicaLoop
+    receiver: Receiver
+    backup_gate: BackupGate
+    backup_mode: BackupMode
+    calls_under_way: int
+
+    def make_write_call(self, call: PendingCall) -> WriteCall | None: ...
+
+    def answer(self, call: PendingCall, result: Result) -> None: ...
+
+    def answer_unless_held(self, call: PendingCall, result: Result) -> None: ...
+
+
 class Standby:
     """The node as its gate sees it (`backup_gate.Ledger`), and the call FollowArchive. `instance` names this start."""
 
-    def __init__(self, node: "Node", instance: int) -> None:
+    def __init__(self, node: Node, instance: int) -> None:
         self.must_install = False  # The node is ending, so that a fetched copy of the bank can take its place.
         self._node = node
         self._instance = instance
