@@ -11,11 +11,11 @@ import trio
 from bankd.client import SyncBankClient
 from bankd.embedded import backup
 from bankd.embedded.shipping import Shipping
-from bankd.errors import Unavailable
+from bankd.errors import ArchiveForeign, Unavailable
 from bankd.server.node.replica_driver.loop import ReplicaLoop
 from bankd.shipper.threads import RunningShipper
 from bankd.storage.archive.folder_store import FolderStore
-from tests.embedded.helpers import free_address, not_waiting
+from tests.embedded.helpers import free_address, not_waiting, waiting
 from tests.shipper.harness import ends, pay
 from tests.waiting import GIVE_UP_S, wait_for_error
 
@@ -28,16 +28,21 @@ def _no_other_backups(monkeypatch):
 
 
 def after_uploads(monkeypatch, *actions):
-    """Run one action after each of the last uploads. Return the list that gets an item for each such upload."""
-    finish, uploads = Shipping.finish, []
+    """Run one action after each of the last uploads. Return the list that gets the name of each such upload."""
+    uploads = []
 
-    def finish_and_act(*arguments):
-        uploads.append(finish(*arguments))
-        if len(uploads) <= len(actions):
-            actions[len(uploads) - 1]()
-        return uploads[-1]
+    def act_after(upload):
+        def upload_and_act(*arguments):
+            assert upload(*arguments)
+            uploads.append(upload.__name__)
+            if len(uploads) <= len(actions):
+                actions[len(uploads) - 1]()
+            return True
 
-    monkeypatch.setattr(Shipping, "finish", finish_and_act)
+        monkeypatch.setattr(Shipping, upload.__name__, upload_and_act)
+
+    act_after(Shipping.finish)
+    act_after(Shipping.release)
     return uploads
 
 
@@ -88,7 +93,7 @@ def test_write_that_waits_for_the_disk_is_shipped(folder, archive, monkeypatch):
 
 
 @pytest.mark.parametrize("shared", [False, True])
-async def test_quiet_bank_needs_one_upload_and_takes_writes_when_it_is_open_again(
+async def test_quiet_bank_needs_one_upload_before_its_release_and_takes_writes_when_it_is_open_again(
     shared, folder, archive, monkeypatch, caplog
 ):
     """This runs under trio, where a blocking client may close, too."""
@@ -97,7 +102,7 @@ async def test_quiet_bank_needs_one_upload_and_takes_writes_when_it_is_open_agai
         pay(bank)
     with bank:
         index = pay(bank)
-    assert (uploads, ends(archive), caplog.messages) == ([True, True], [index], [])
+    assert (uploads, ends(archive), caplog.messages) == (["finish", "release"] * 2, [index], [])
 
 
 def test_ctrl_c_between_the_uploads_warns_of_a_late_write(folder, archive, monkeypatch, caplog):
@@ -175,7 +180,15 @@ def test_quiet_exit_needs_one_upload(shared, folder, archive, monkeypatch, caplo
         backup._upload_all()
         assert ends(archive) == [index]
         backup._close_all()
-    assert (uploads, caplog.messages) == ([True], [])
+    assert (uploads, caplog.messages) == (["finish"] if shared else ["finish", "release"], [])
+
+
+def test_shared_bank_that_may_pay_after_the_exit_is_not_fetched(folder, archive):
+    with not_waiting(folder, archive, shared=True) as bank:
+        backup._close_all()
+        pay(bank)
+        with pytest.raises(ArchiveForeign, match="may still be paying"):
+            waiting(folder.with_name("new"), archive)
 
 
 def test_exit_waits_only_once_for_a_dead_store(folder, archive, monkeypatch, caplog):
