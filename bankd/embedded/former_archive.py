@@ -18,13 +18,14 @@ import attrs
 from bankd.base.text.shell import shell_word
 from bankd.client.sync import SyncBankClient
 from bankd.core.ledger.queries import NO_ENTRIES
-from bankd.errors import ArchiveDamaged, ArchiveUnreachable, ArchiveUnusable
+from bankd.errors import ArchiveDamaged, ArchiveUnreachable, ArchiveUnusable, BankReplaced
 from bankd.shipper.comparison import ArchiveComparison
 from bankd.shipper.evidence import compare
 from bankd.shipper.folder_notes import FolderNotes
 from bankd.shipper.moves import has_beginning, is_moved_archive
 from bankd.shipper.nodes import Nodes
 from bankd.shipper.notes import Position
+from bankd.shipper.ownership import Holder, holder_of
 from bankd.shipper.refusal import commands_to_change, error_of, refusal_at_opening
 from bankd.storage.archive.fetching import run_requests
 from bankd.storage.archive.location import open_catalog
@@ -147,6 +148,7 @@ def _has_answered(folder: Path, former: str, location: str, bank: SyncBankClient
     answer = _ask(partial(_compare, former, notes, bank))
     if isinstance(answer, ArchiveComparison):
         _require_may_open(answer, notes, bank)
+        _require_no_other_owner(answer, notes)
     if answer or _is_deleted_copy(folder, former, location) or _ask(partial(_has_moved, folder, former, location)):
         return True
     if mount := _ask(notes.missing_mount):
@@ -181,6 +183,18 @@ def _require_may_open(comparison: ArchiveComparison, notes: FolderNotes, bank: S
         with closing(Nodes(bank)) as source:
             source.read_log(NO_ENTRIES)  # This makes the node read the note.
     raise error_of(refusal, comparison)
+
+
+def _require_no_other_owner(comparison: ArchiveComparison, notes: FolderNotes) -> None:
+    """Raise BankReplaced while another instance owns the archive. It may pay at any time, even if it has not yet."""
+    now_ns, tenure = time.time_ns(), notes.tenure()
+    for head in comparison.heads:
+        holder = holder_of(head.owner, is_closed=head.is_closed, seen_ns=head.end.seen_ns, now_ns=now_ns, own=tenure)
+        if head.owner is not None and holder is not Holder.NOBODY:
+            raise BankReplaced(
+                f"the instance on {head.owner.name} owns {comparison.archive}, and would go on paying if "
+                f"{notes.site.folder} changed to another archive (stop that instance, or correct backup=)"
+            )
 
 
 def _has_archive(location: str) -> bool:

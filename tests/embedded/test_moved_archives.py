@@ -260,7 +260,7 @@ def test_unmarked_folder_that_two_archives_refuse_is_kept_as_the_error_says(fold
     unmark(folder)
     ship(replace(archive, tmp_path), spare)
     with pytest.raises(BankReplaced) as raised:
-        waiting(folder, archive)
+        not_waiting(folder, archive)  # An opening that waits would fetch the restored bank.
     [command] = re.findall("`bankctl (.*?)`", str(raised.value))
     kept = bankctl(*shlex.split(command))
     assert (kept.exit, f"{spare} is not asked, so make sure" in kept.err) == (0, True)
@@ -324,6 +324,15 @@ def test_opening_with_a_spare_does_not_stop_a_bank_that_runs_beside_a_drill(fold
         with pytest.raises(BankReplaced):
             not_waiting(folder, spare, shared=True)
         pay(running)
+
+
+def test_folder_does_not_change_to_a_spare_while_another_instance_owns_its_archive(folder, archive, spare, tmp_path):
+    with waiting(tmp_path / "new", archive) as new:
+        with pytest.raises(BankReplaced, match="stop that instance"):
+            waiting(folder, spare).close()
+        assert "BANK_REPLACED" in bankctl("--data", str(folder), "backup", "keep", spare).err
+        assert new.get_balance("bob").balance == 1
+    assert_pays(folder, spare)
 
 
 # bankd serve
