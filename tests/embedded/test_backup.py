@@ -172,9 +172,9 @@ PASTS = {
 @pytest.mark.parametrize(
     ("past", "fault", "refusal", "words"),
     [
-        ("missing", ArchiveUnreachable, ArchiveUnreachable, "may hold a bank"),
-        ("empty", ArchiveUnreachable, ArchiveUnreachable, "planted fault; .* may hold a bank"),
-        ("empty", None, ArchiveUnreachable, "does not answer; .* may hold a bank"),
+        ("missing", ArchiveUnreachable, ArchiveUnreachable, "may hold the real one"),
+        ("empty", ArchiveUnreachable, ArchiveUnreachable, "planted fault; .* may hold the real one"),
+        ("empty", None, ArchiveUnreachable, "does not answer; .* may hold the real one"),
         ("empty", ArchiveUnusable, ArchiveUnusable, "planted fault$"),
         ("never shipped", ArchiveUnusable, ArchiveUnusable, "planted fault$"),
         ("tried by 0.4", ArchiveForeign, ArchiveForeign, "planted fault$"),

@@ -157,7 +157,7 @@ def test_outdated_folder_pays_nothing_while_the_store_is_down(folder, archive, s
 
 
 @slow
-def test_restored_instance_stops_the_old_one_whose_folder_may_then_be_replaced(folder, archive):
+def test_restored_instance_stops_the_old_one_whose_folder_gets_the_restored_bank_at_its_next_start(folder, archive):
     with waiting(folder, archive) as old:
         pay(old, "first")
         Archive(archive).restore(restored := folder.with_name("new"))
@@ -169,11 +169,11 @@ def test_restored_instance_stops_the_old_one_whose_folder_may_then_be_replaced(f
             assert raised.value.reason == "BANK_REPLACED"
             assert not new.transfer("ann", "bob", 1, tx_id="second").repeated
             pay(new, "third")
-    with pytest.raises(BankReplaced) as refused:
-        waiting(folder, archive)
-    assert refused.value.can_restore
+    with waiting(folder, archive) as old:
+        assert old.get_balance("bob").balance == 3
+        pay(old, "fourth")
     assert Archive(archive).check(replay=True).ok
-    assert restored_ids(archive, folder.parent) == ["first", "second", "third"]
+    assert restored_ids(archive, folder.parent) == ["first", "second", "third", "fourth"]
 
 
 @slow
@@ -195,10 +195,9 @@ def test_delayed_put_of_the_old_instance_makes_no_fork(folder, archive, store, i
         assert is_sent.wait(GIVE_UP_S)
         Archive(archive).restore(restored := folder.with_name("new"))
         if is_put_first:
-            with pytest.raises(BankReplaced) as refused:
-                waiting(restored, archive)
-            assert refused.value.can_restore
-            pay(old, "later")
+            with waiting(restored, archive) as new:  # The restore has lost, so its folder gets the running bank.
+                assert new.get_transaction("old") is not None
+                pay(old, "later")
         else:
             with waiting(restored, archive) as new:
                 pay(new, "new")
@@ -209,7 +208,9 @@ def test_delayed_put_of_the_old_instance_makes_no_fork(folder, archive, store, i
 
 
 @slow
-def test_start_that_loses_to_the_old_instance_may_restore_even_if_its_disk_is_slow(folder, archive, store, monkeypatch):
+def test_restore_that_loses_to_the_old_instance_fetches_it_even_if_its_disk_is_slow(
+    folder, archive, store, monkeypatch
+):
     def pay_first(name):
         if "/log/" in name:
             store.before_put = lambda name: None
@@ -225,9 +226,8 @@ def test_start_that_loses_to_the_old_instance_may_restore_even_if_its_disk_is_sl
     with waiting(folder, archive) as old:
         Archive(archive).restore(restored := folder.with_name("new"))
         store.before_put = pay_first
-        with pytest.raises(BankReplaced) as refused:
-            waiting(restored, archive)
-    assert refused.value.can_restore
+        with waiting(restored, archive) as new:
+            assert new.get_balance("bob").balance == 1
 
 
 @slow

@@ -61,6 +61,12 @@ def assert_names_the_ways_through(error):
     assert ("use read=Stale() or --read stale" in str(error)) != is_write
 
 
+def assert_is_outdated(folder, archive):
+    """Leave the note of a refusal. An opening that waits would bring the folder up to date instead."""
+    with pytest.raises(BankReplaced):
+        not_waiting(folder, archive)
+
+
 @pytest.mark.parametrize("shared", [False, True])
 def test_job_without_the_backup_is_refused_unless_it_passes_false(stopped, shared):
     for _ in range(2):  # The folder does not remember False.
@@ -158,12 +164,14 @@ def test_first_opening_with_a_backup_waits_before_the_folder_has_notes(shared, f
 
 
 def is_disposable(folder, archive):
-    """Let a restored bank take over, and return whether the manual's start would then set the folder aside."""
+    """Let a restored bank take over, and return whether the folder's next start then fetches that bank."""
     Archive(archive).restore(restored := folder.with_name("new"))
     waiting(restored, archive).close()
-    with pytest.raises(BankReplaced) as refused:
-        waiting(folder, archive)
-    return refused.value.can_restore
+    try:
+        with waiting(folder, archive) as bank:
+            return bank.get_transaction("lost") is None
+    except BankReplaced:
+        return False
 
 
 @slow
@@ -283,8 +291,7 @@ def test_keep_in_a_spare_copy_does_not_revive_a_replaced_folder(folder, archive,
     with waiting(new, archive) as bank:
         pay(bank, "second")
     if was_refused:
-        with pytest.raises(BankReplaced):
-            waiting(folder, archive)
+        assert_is_outdated(folder, archive)
     refused = keep(folder, spare)
     assert ("BANK_REPLACED" in refused.err, f"backup keep {archive}`" in refused.err) == (True, True)
     assert awaits(folder, archive)
@@ -298,8 +305,7 @@ def test_keep_in_a_spare_copy_does_not_revive_a_replaced_folder(folder, archive,
 def test_replaced_folder_is_kept_in_its_spare_copy_if_the_main_archive_is_lost(folder, archive, spare, tmp_path):
     Archive(archive).restore(new := tmp_path / "new")
     waiting(new, archive).close()
-    with pytest.raises(BankReplaced):
-        waiting(folder, archive)
+    assert_is_outdated(folder, archive)
     shutil.rmtree(archive)
     kept = keep(folder, spare)
     assert (kept.exit, "so stop that bank" in kept.err, str(new) in kept.err) == (0, True, True)
@@ -379,8 +385,7 @@ def test_folder_leaves_an_unreadable_archive_only_as_the_error_says(folder, arch
 def test_no_opening_overrules_what_a_lost_archive_has_shown(folder, archive, spare, tmp_path, opener):
     Archive(archive).restore(new := tmp_path / "new")
     waiting(new, archive).close()
-    with pytest.raises(BankReplaced):
-        waiting(folder, archive)
+    assert_is_outdated(folder, archive)
     shutil.rmtree(archive)
     with pytest.raises(BankReplaced):
         opener(folder, spare)
@@ -469,8 +474,7 @@ def test_outdated_folder_that_has_only_the_note_of_its_refusal_has_an_archive(fo
     old = shutil.copytree(folder, tmp_path / "old")
     with waiting(folder, archive) as bank:
         pay(bank)
-    with pytest.raises(BankReplaced):
-        waiting(old, archive)
+    assert_is_outdated(old, archive)
     assert [path.name for path in old.glob("SHIPPER-*")] == ["SHIPPER-all.replaced"]
     ran = bankctl("--data", str(old), "balance", "bob", "-o", "json")
     assert (ran.json["read"], "another bank has replaced" in ran.err) == ("stale", True)

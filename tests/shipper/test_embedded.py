@@ -93,7 +93,7 @@ def test_an_empty_bank_waits_for_a_slow_store_and_does_not_open_without_one(tmp_
     open_bank(tmp_path / "empty", backup=on_s3).close()
     store.fault = "fails"
     for name in "empty", "missing":
-        with pytest.raises(ArchiveUnreachable, match="bankd restore"):
+        with pytest.raises(ArchiveUnreachable, match="may hold the real one"):
             open_bank(tmp_path / name, backup=on_s3)
 
 

@@ -1,19 +1,19 @@
-"""Real banks and real stores against the model of copies, and the manual's section on disks that do not last."""
+"""Real banks and real stores against the model of copies, and instances that start on disks that do not last."""
 
 import re
 import shutil
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import partial
 
 import pytest
 
 from bankd import NO_FLOOR, Stale, open_bank
 from bankd.backup import Archive
-from bankd.errors import ArchiveForked, BankReplaced, OutcomeUnknown, Unavailable
+from bankd.errors import ArchiveForked, BankReplaced, DataDirUnusable, Unavailable
 from tests import ROOT
 from tests.bankctl.harness import bankctl
 from tests.shipper.copy_model import CopyModel
-from tests.shipper.harness import not_waiting, pay, run
+from tests.shipper.harness import not_waiting, opened, pay, run
 from tests.waiting import GIVE_UP_S
 
 pytestmark = pytest.mark.usefixtures("patience")
@@ -99,7 +99,7 @@ def test_a_copy_over_a_refused_folder_opens(folder, in_folder, tmp_path):
     run(folder, in_folder)
     run(green := shutil.copytree(folder, tmp_path / "green"), in_folder)
     with pytest.raises(BankReplaced, match="send there what only this bank has paid"):
-        run(folder, in_folder)
+        run(folder, in_folder, backup_wait=False)
     shutil.copytree(green, folder, dirs_exist_ok=True)
     assert run(folder, in_folder) == Archive(in_folder).check().index
 
@@ -109,20 +109,30 @@ def waits(request):
     return request.param
 
 
+def restore_and_open(folder, archive):
+    """Start a bank that does not wait. It is not fetched, so its program restores a missing or outdated folder."""
+
+    def start():
+        with suppress(DataDirUnusable):  # The folder is still there.
+            Archive(archive).restore(folder)
+        return not_waiting(folder, archive, backup_interval_s=60, create=False)
+
+    try:
+        return start()
+    except BankReplaced as error:
+        if not error.can_restore:
+            raise
+        folder.rename(folder.with_suffix(".replaced"))
+        return start()
+
+
 @pytest.fixture
-def start(folder, archive, waits, tmp_path, monkeypatch):
-    """A function that starts an instance on a disk, with the manual's code. Each instance repeats its set-up."""
-    section = (ROOT / "docs/operate/backup.md").read_text().partition("## Run on disks that do not last")[2]
-    code = re.search(r"```python\n(.*?)```", section, re.DOTALL)[1].replace("s3://acme/bank", archive)
-    assert "backup_wait" not in code
-    options = {} if waits else {"backup_wait": False, "backup_interval_s": 60}
-    monkeypatch.setattr("bankd.open_bank", partial(open_bank, timeout_s=GIVE_UP_S, **options))
+def start(folder, archive, waits, tmp_path):
+    """A function that starts an instance on a disk. Each instance repeats its set-up."""
 
     def start(disk):
         (tmp_path / disk).mkdir(exist_ok=True)
-        monkeypatch.chdir(tmp_path / disk)
-        exec(code, names := {})
-        bank = stack.enter_context(names["bank"])
+        bank = stack.enter_context((opened if waits else restore_and_open)(tmp_path / disk / "my-bank", archive))
         bank.create_account("cards", floor=NO_FLOOR, tx_id="open-cards")
         bank.create_account("shop", tx_id="open-shop")
         return bank
@@ -138,7 +148,7 @@ def confirm(bank):
 
 
 @pytest.mark.faults
-def test_instances_that_follow_each_other_as_the_manual_says_lose_nothing(start, archive):
+def test_instances_that_follow_each_other_lose_nothing(start, archive):
     for number, disk in enumerate(["first", "second", "second", "third"]):
         with start(disk) as bank:
             assert bank.get_balance("bob").balance == 1 + number
@@ -150,7 +160,7 @@ def test_instances_that_follow_each_other_as_the_manual_says_lose_nothing(start,
 
 @pytest.mark.faults
 @pytest.mark.parametrize("payments", [0, 2])
-def test_a_rollback_to_the_stopped_instance_has_the_payments_of_both(start, archive, tmp_path, payments):
+def test_a_rollback_to_the_stopped_instance_has_the_payments_of_both(start, archive, tmp_path, waits, payments):
     with start("old") as bank:
         assert confirm(bank) == "ok"
     with start("new") as bank:
@@ -159,7 +169,7 @@ def test_a_rollback_to_the_stopped_instance_has_the_payments_of_both(start, arch
         with start("old") as bank:
             assert bank.get_balance("bob").balance == 2 + payments + restarts
             assert confirm(bank) == "ok"
-    assert len(list(tmp_path.glob("old/my-bank.replaced-*"))) == 1
+    assert (tmp_path / "old/my-bank.replaced").exists() != waits
     assert Archive(archive).check().ok
 
 
@@ -170,7 +180,10 @@ def test_a_rollback_leaves_a_folder_alone_that_a_person_must_decide_on(start, ar
     if why == "an unshipped write":
         with open_bank(tmp_path / "old/my-bank", backup_wait=False) as bank:
             pay(bank)
-    start("new").close()
+    if why == "a keep":  # Only a restored bank has a timeline of its own, which a keep can prefer.
+        Archive(archive).restore(tmp_path / "new/my-bank")
+    with start("new") as bank:
+        pay(bank)
     if why == "a keep":
         Archive(archive).keep_folder(tmp_path / "new/my-bank")
     with pytest.raises(BankReplaced):
@@ -180,7 +193,7 @@ def test_a_rollback_leaves_a_folder_alone_that_a_person_must_decide_on(start, ar
 
 def assert_replaced(bank, tx_id):
     """The first write learns of the other instance only when it is in this bank's log."""
-    with pytest.raises((OutcomeUnknown, Unavailable), match="has been replaced"):
+    with pytest.raises(BankReplaced):
         pay(bank, tx_id)
     for call in (partial(pay, bank), partial(bank.get_balance, "bob")):
         with pytest.raises(Unavailable) as refused:
@@ -194,11 +207,14 @@ def test_of_two_instances_that_wait_only_one_goes_on(start, archive):
     old = start("old")
     pay(old)
     new = start("new")
+    pay(old)
+    pay(new)
     assert_replaced(old, "unanswered")
     old.close()
     pay(new, "unanswered")
     restarted = start("old")
-    assert restarted.get_balance("bob").balance == 3
+    assert restarted.get_balance("bob").balance == 5
+    pay(restarted)
     assert_replaced(new, "late")
     assert Archive(archive).check().ok
 
@@ -235,7 +251,7 @@ def test_a_copy_of_the_folder_answers_stale_reads_until_its_notes_are_deleted(st
 
 @pytest.mark.faults
 @pytest.mark.parametrize("waits", [False])
-def test_instances_that_overlap_without_backup_wait_end_as_the_manual_says(start):
+def test_instances_that_overlap_without_backup_wait_fork_only_if_both_pay(start):
     idle = start("idle")
     idle.backup.wait()
     serving = start("serving")
