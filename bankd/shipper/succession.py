@@ -85,12 +85,27 @@ def _head_of_other(comparison: ArchiveComparison, notes: Notes) -> Timeline | No
         return None
     if not is_continuable(head) or (head.owner is not None and head.owner.id == comparison.instance):
         return None
+    if _is_set_back_again(comparison, head):
+        return None
     note = notes.replacement()
     if note is None:
         return head
     # The archive must still show the bank that has replaced this folder. An older copy of the archive does not.
     is_as_noted = note.archive == comparison.archive and head.number >= note.timeline
     return head if is_as_noted and newest_time_ns(comparison.timelines) >= note.as_of_ns else None
+
+
+def _is_set_back_again(comparison: ArchiveComparison, head: Timeline) -> bool:
+    """Return whether the folder was just restored from the same file or moment as the head, which has written since.
+
+    Its log is a prefix of the head's. But an operator has chosen that state, and following would undo the choice.
+    """
+    restore, origin = comparison.restore_note, head.origin
+    if comparison.left_at is not None or (restore is not None and restore.is_of_last_moment):
+        return False
+    if origin is None or origin.reason != "restore":
+        return False
+    return origin.start.last_write == comparison.now.last_write != head.end.last_write
 
 
 def _position_at(catalog: Catalog, head: Timeline, index: int, digest: bytes) -> Work[Position | None]:
