@@ -46,6 +46,12 @@ def assert_refused(folder, archive, words="has been replaced"):
         run(folder, archive)
 
 
+def assert_outdated(folder, archive, words="has been replaced"):
+    """The archive has all writes of the folder, so an opening that waits would bring it up to date instead."""
+    with pytest.raises(BankReplaced, match=words):
+        run(folder, archive, backup_wait=False)
+
+
 def assert_only_reads(bank):
     with pytest.raises(Unavailable, match="backup keep") as refused:
         pay(bank)
@@ -70,7 +76,7 @@ def test_the_folder_that_stayed_behind_is_refused_until_it_is_kept(folder, archi
     with opened(second := second_of(folder, archive, how), archive) as bank:
         pay(bank, "payout-1")
     for _ in range(3):  # Each start adds an entry, so its log overtakes that of the archive.
-        assert_refused(folder, archive, f"{second}.* `bankctl --data {folder} backup keep ")
+        assert_outdated(folder, archive, f"{second}.* `bankctl --data {folder} backup keep ")
     kept = keep(folder, archive)
     assert (kept.exit, "the newest first: 'payout-1', and perhaps many more" in kept.err) == (Exit.OK, True)
     index, checked = run(folder, archive), Archive(archive).check()
@@ -81,7 +87,7 @@ def test_the_folder_that_stayed_behind_is_refused_until_it_is_kept(folder, archi
 @pytest.mark.faults
 def test_verify_shows_the_refusal_of_an_intact_folder(folder, in_folder, capsys):
     run(second := second_of(folder, in_folder), in_folder)
-    assert_refused(folder, in_folder)
+    assert_outdated(folder, in_folder)
     assert main(["verify", str(folder)]) == Exit.OK
     assert re.search(f"takes no writes.*{second}.* backup keep ", capsys.readouterr().out)
 
@@ -230,7 +236,7 @@ def test_the_expiry_of_a_hold_in_an_idle_old_bank_makes_no_fork(folder, in_folde
             old.backup.wait()
             assert archive.check().index == old.get_balance("ann").index
     if then == "closes":
-        assert_refused(folder, in_folder)
+        assert_outdated(folder, in_folder)
         assert archive.check()
 
 
@@ -241,7 +247,7 @@ def test_starts_of_the_old_folder_do_not_disturb_a_move(folder, in_folder, caplo
         opened(folder, in_folder).close()
     assert run(new, in_folder) == Archive(in_folder).check().index
     assert (Archive(in_folder).check().faults, caplog.text) == ((), "")
-    assert_refused(folder, in_folder)
+    assert_outdated(folder, in_folder)
 
 
 @pytest.mark.faults
@@ -254,12 +260,13 @@ def test_a_snapshot_of_a_closed_folder_is_no_gap(folder, in_folder, tmp_path, ca
 
 
 @pytest.mark.faults
-def test_older_files_under_newer_notes_are_refused(folder, in_folder):
+def test_older_files_under_newer_notes_are_outdated(folder, in_folder):
     older = second_of(folder, in_folder)
     run(folder, in_folder)
     for note in folder.glob("SHIPPER-*"):
         shutil.copy(note, older)
-    assert_refused(older, in_folder, "has writes that this folder lacks")
+    assert_outdated(older, in_folder, "has writes that this folder lacks")
+    assert run(older, in_folder) == Archive(in_folder).check(replay=True).index
 
 
 def test_a_restore_is_refused_by_any_path_if_the_old_bank_has_paid_since(folder, in_folder, tmp_path):
@@ -267,7 +274,7 @@ def test_a_restore_is_refused_by_any_path_if_the_old_bank_has_paid_since(folder,
     Archive(in_folder).restore(tmp_path / "back", index=Archive(in_folder).check().index)
     run(folder, in_folder)
     mounted = Path(in_folder).rename(tmp_path / "mounted")
-    assert_refused(new, mounted, "since this folder was restored.*restore into a new folder")
+    assert_outdated(new, mounted, "since this folder was restored.*restore into a new folder")
     run(tmp_path / "back", mounted, backup_wait=False)  # A named moment gives up the later writes.
 
 
@@ -277,7 +284,7 @@ def test_neither_a_lost_archive_nor_an_earlier_choice_lifts_the_note(folder, in_
     Archive(in_folder).keep(1)
     shutil.copytree(in_folder, tmp_path / "older")
     run(new, in_folder)
-    assert_refused(folder, in_folder)
+    assert_outdated(folder, in_folder)
     assert_refused(folder, tmp_path / "older")
     shutil.rmtree(in_folder)
     assert_refused(folder, in_folder)
@@ -289,7 +296,7 @@ def test_neither_a_lost_archive_nor_an_earlier_choice_lifts_the_note(folder, in_
 @pytest.mark.faults
 def test_dropping_the_other_timeline_lifts_the_note(folder, in_folder):
     run(second_of(folder, in_folder, "restore"), in_folder)
-    assert_refused(folder, in_folder)
+    assert_outdated(folder, in_folder)
     Archive(in_folder).drop(2)
     assert run(folder, in_folder) == Archive(in_folder).check().index
 

@@ -80,9 +80,9 @@ def test_asyncio_cancels_only_the_wait_for_the_last_writes(folder, in_folder):
 def test_another_bank_is_refused_and_its_folder_is_released(folder, in_folder, tmp_path):
     open_bank(folder, backup=in_folder).close()
     open_bank(other := tmp_path / "other").close()
-    for words in "this bank is empty", "this is another bank":
+    for words, waits in ("this bank is empty", False), ("this is another bank", False), ("is another bank", True):
         with pytest.raises(ArchiveForeign, match=words):
-            open_bank(other, backup=in_folder)
+            open_bank(other, backup=in_folder, backup_wait=waits)
         with open_bank(other) as bank:
             bank.create_account(words)
 

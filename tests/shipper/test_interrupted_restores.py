@@ -8,7 +8,7 @@ from bankd.backup import Archive
 from bankd.errors import BankReplaced, DataDirUnusable, FileUnusable
 from bankd.shipper.folder_notes import FolderNotes
 from bankd.storage.files.shipper_files import shipper_files
-from tests.shipper.harness import opened, run
+from tests.shipper.harness import not_waiting, opened, run
 
 pytestmark = pytest.mark.usefixtures("patience")
 
@@ -37,7 +37,7 @@ def test_a_restore_without_its_note_does_not_open(folder, in_folder, tmp_path, m
     Archive(in_folder).restore(new)
     run(folder, in_folder)
     with pytest.raises(BankReplaced):
-        opened(new, in_folder)
+        not_waiting(new, in_folder)
 
 
 @pytest.mark.slow
@@ -51,7 +51,7 @@ def test_a_second_try_drops_the_note_of_the_first(folder, in_folder, tmp_path, m
 
 @pytest.mark.slow
 def test_a_worker_that_starts_after_the_restore_skips_its_own(folder, in_folder, tmp_path):
-    """The manual's recipe ignores only DataDirUnusable, so the lock of another worker must not be the error."""
+    """A program that restores at each start ignores only DataDirUnusable, and not the lock of another worker."""
     run(folder, in_folder)
     Archive(in_folder).restore(new := tmp_path / "new")
     with opened(new, in_folder), pytest.raises(DataDirUnusable, match="not empty"):

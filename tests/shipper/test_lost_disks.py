@@ -55,7 +55,7 @@ def lost_folder(place, archive):
         payments, killed_s = kill_under_load(address, archive, [program])
     shutil.rmtree(folder)
     with pytest.raises(ArchiveForeign, match="bankd restore"):
-        open_bank(folder, backup=archive)
+        open_bank(folder, backup=archive, backup_wait=False)
     assert main(["restore", archive, str(folder)]) == Exit.OK
     with open_bank(folder, backup=archive, timeout_s=GIVE_UP_S) as bank:
         yield bank, payments, killed_s
