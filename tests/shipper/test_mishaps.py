@@ -63,8 +63,18 @@ def test_the_old_machine_does_not_open_until_it_is_kept(folder, in_folder, resto
 def test_workers_that_start_together_on_the_old_machine_are_all_refused(folder, in_folder, restored):
     run(restored, in_folder)
     with ThreadPoolExecutor(4) as threads:
-        workers = [threads.submit(opened, folder, in_folder, shared=True) for _ in range(4)]
+        workers = [threads.submit(not_waiting, folder, in_folder, shared=True) for _ in range(4)]
     assert [type(worker.exception()) for worker in workers] == [BankReplaced] * 4
+
+
+@pytest.mark.faults
+def test_workers_that_wait_and_start_together_on_the_old_machine_get_the_restored_bank(folder, in_folder, restored):
+    run(restored, in_folder)
+    with ThreadPoolExecutor(4) as threads:
+        list(threads.map(lambda _: run(folder, in_folder, shared=True), range(4)))
+    with opened(folder, in_folder) as bank:
+        assert bank.get_balance("bob").balance == 6
+    assert states(in_folder) == ["superseded", "current"]
 
 
 @pytest.mark.slow
@@ -72,7 +82,7 @@ def test_the_old_machine_is_refused_as_soon_as_the_restored_bank_has_opened(fold
     with opened(restored, in_folder):
         assert Path(in_folder, objects.origin_name(2)).exists()
         with pytest.raises(BankReplaced):
-            run(folder, in_folder)
+            run(folder, in_folder, backup_wait=False)
 
 
 @pytest.mark.slow
@@ -101,7 +111,7 @@ def test_the_old_machine_is_sent_to_the_newest_of_several_restored_banks(folder,
     Archive(in_folder).restore(third := folder.with_name("third"))
     run(third, in_folder)
     with pytest.raises(BankReplaced, match=f"{third} began timeline 3"):
-        run(folder, in_folder)
+        run(folder, in_folder, backup_wait=False)
 
 
 @pytest.mark.faults
@@ -164,7 +174,7 @@ def test_a_fork_that_a_wait_has_found_is_in_the_status_of_its_process(folder, in
 def test_a_restore_does_not_supersede_a_bank_that_has_paid_since(folder, in_folder, restored):
     run(folder, in_folder)
     with pytest.raises(BankReplaced):
-        run(restored, in_folder)
+        run(restored, in_folder, backup_wait=False)
     run(folder, in_folder)
     assert states(in_folder) == ["current"]
 

@@ -76,7 +76,7 @@ def test_repeats_in_a_copy_and_in_a_restore_outdate_no_folder(age, folder, in_fo
         real.backup.wait()
     assert Archive(in_folder).check().ok
     with pytest.raises(BankReplaced):
-        run(copy, in_folder)
+        run(copy, in_folder, backup_wait=False)
 
 
 @pytest.mark.faults
