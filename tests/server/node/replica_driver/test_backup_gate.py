@@ -6,7 +6,7 @@ import pytest
 
 from bankd.errors import Code, Refusal
 from bankd.server.node.replica_driver.backup_gate import ASK_AGAIN_S, NO_SHIPPER_S, STANDBY_AFTER_S, BackupGate
-from bankd.values.backup_tickets import BackupTicket, ConfirmBackup
+from bankd.values.backup_tickets import LEASE_S, BackupTicket, ConfirmBackup, Standing
 from tests.shipper.wait_instances import READ, WRITE
 
 REPLACED = Refusal(Code.UNAVAILABLE, "BANK_REPLACED", "replaced")
@@ -18,17 +18,28 @@ class Node:
     def __init__(self):
         self.now_s = self.applied_index = 0
         self.is_empty, self.next_expiry_ns = False, None
+        self.clock_set_s = 0  # how far the wall clock is ahead of the monotonic one
+        self.is_passive, self.ran = False, []
         self.gate = BackupGate(
             first_ticket=100,
             held_reads_max=2,
             shows_problems=True,
             ledger=self,
             now_s=lambda: self.now_s,
-            wall_ns=lambda: int(self.now_s * 10**9),
+            wall_ns=lambda: int((self.now_s + self.clock_set_s) * 10**9),
             answer=lambda call, result: setattr(call, "result", result),
         )
         self.gate.switch(is_on=True)
         self.confirm(self.poll())
+
+    def is_archived(self, index):
+        return self.applied_index <= index
+
+    def set_passive(self, *, is_passive):
+        self.is_passive = is_passive
+
+    def run(self, call):
+        self.ran.append(call)
 
     def call(self, request):
         return SimpleNamespace(request=request, deadline_ns=10**15, result=None)
@@ -37,6 +48,10 @@ class Node:
         self.applied_index += request is WRITE
         call = self.call(request)
         assert self.gate.holds(call, "answer")
+        return call
+
+    def park(self, request, **options):
+        self.gate.park(call := self.call(request), **options)
         return call
 
     def poll(self, **fields):
@@ -132,3 +147,126 @@ def test_second_archive_with_the_same_name_does_not_halt_a_bank_that_waits(node)
     write = node.hold(WRITE)
     node.confirm(node.poll(archive_began_ns=7), archive_began_ns=8)
     assert write.result == "answer"
+
+
+# The lease
+
+
+def test_lease_runs_from_the_ticket_and_not_from_its_confirmation(node):
+    write = node.hold(WRITE)
+    ticket = node.poll()
+    node.wait(LEASE_S + 0.1)
+    node.confirm(ticket)
+    assert write.result == "answer"
+    assert not node.gate.may_show_all
+    node.hold(READ)
+
+
+def test_read_late_in_the_lease_is_answered_and_asks_for_the_next_lease(node):
+    assert not node.gate.holds(node.call(READ), "answer")
+    assert not node.poll()
+    node.wait(0.8 * LEASE_S)
+    assert not node.gate.may_show_all  # A thread cannot ask, so its read must go through the node.
+    assert not node.gate.holds(node.call(READ), "answer")
+    node.confirm(node.poll())
+    assert node.gate.may_show_all
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        lambda node: setattr(node, "clock_set_s", LEASE_S),
+        lambda node: setattr(node, "clock_set_s", -0.1),
+        lambda node: vars(node).update(now_s=LEASE_S, clock_set_s=-LEASE_S),
+        lambda node: setattr(node, "applied_index", 1),
+        lambda node: setattr(node, "is_empty", True),
+        lambda node: setattr(node.gate, "is_closed", True),
+        lambda node: node.gate.set_following(follows=True),
+    ],
+    ids=["machine slept", "clock set back", "wall clock stopped", "new entry", "no account", "closed", "standby"],
+)
+def test_lease_ends(node, change):
+    assert node.gate.may_show_all
+    change(node)
+    assert not node.gate.may_show_all
+    node.hold(READ)
+
+
+def test_read_does_not_share_a_ticket_that_is_older_than_a_lease(node):
+    node.hold(WRITE)
+    ticket = node.poll()
+    early = node.hold(READ)
+    node.wait(LEASE_S + 0.1)
+    late = node.hold(READ)
+    node.confirm(ticket)
+    assert (early.result, late.result) == ("answer", None)
+
+
+# The parked calls of a standby
+
+
+@pytest.fixture
+def standby(node):
+    node.applied_index = 5
+    node.gate.set_following(follows=True)
+    return node
+
+
+def test_owner_that_becomes_a_standby_gives_none_of_its_held_answers(node):
+    write, read = node.hold(WRITE), node.hold(READ)
+    node.confirm(node.poll(), followed_index=1)
+    assert (write.result.reason, read.result.reason, node.is_passive) == ("OUTCOME_UNKNOWN", "BACKUP_BEHIND", True)
+
+
+def test_standby_runs_a_call_only_after_a_check_that_began_later(standby):
+    early = standby.hold(READ)
+    ticket = standby.poll()
+    late = standby.park(WRITE)
+    assert standby.gate.standing is Standing.READS
+    standby.confirm(ticket, followed_index=5)
+    assert standby.ran == [early]
+    standby.confirm(standby.poll(), followed_index=5)
+    assert standby.ran[1] is late
+    assert (standby.gate.standing, standby.gate.may_show_all) == (Standing.FOLLOWS, False)
+
+
+def test_standby_with_an_entry_that_the_archive_lacks_runs_nothing(standby):
+    standby.hold(READ)
+    standby.confirm(standby.poll(), followed_index=4)
+    assert standby.ran == []
+    assert standby.poll()
+
+
+def test_new_write_stays_parked_until_the_node_owns_the_archive(standby):
+    write = standby.park(WRITE, is_new_write=True)
+    standby.confirm(standby.poll(), followed_index=5)
+    assert (standby.ran, standby.gate.standing) == ([], Standing.WRITES)
+    standby.wait(0.3)
+    standby.confirm(standby.poll())
+    assert (standby.ran, standby.gate.standing, standby.is_passive) == ([write], Standing.ACTIVE, False)
+
+
+def test_denied_claim_refuses_the_new_writes_and_runs_the_reads(standby):
+    write, read = standby.park(WRITE, is_new_write=True), standby.hold(READ)
+    standby.confirm(standby.poll(), followed_index=5, reason="BANK_REPLACED")
+    assert (write.result.reason, write.result.retryable, standby.ran) == ("BANK_REPLACED", False, [read])
+    assert standby.gate.check(READ) is None
+
+
+def test_read_waits_for_the_expiry_of_a_due_hold_and_asks_for_a_claim_when_that_is_overdue(standby):
+    standby.next_expiry_ns = 0
+    read = standby.hold(READ)
+    standby.confirm(standby.poll(), followed_index=5)
+    assert (standby.ran, standby.gate.standing) == ([], Standing.READS)
+    standby.wait(2.1)
+    assert standby.gate.standing is Standing.EXPIRES
+    standby.next_expiry_ns = None
+    standby.confirm(standby.poll(), followed_index=5)
+    assert standby.ran == [read]
+
+
+def test_parked_write_that_runs_out_of_time_is_known_to_have_written_nothing(standby):
+    write = standby.park(WRITE, is_new_write=True)
+    write.deadline_ns = 10**9
+    standby.wait(1)
+    assert (write.result.code, write.result.reason) == (Code.UNAVAILABLE, "BACKUP_BEHIND")
