@@ -3,8 +3,8 @@
 ownership.py has the terms and the rules. A `Follower` lasts until its node owns the archive, or until something happens
 for which the bank must be compared with the archive again (joining.py).
 
-Invariant: the node gets an entry only after a check that no prune had freed the name of its log object. An owner that
-has slept for long may store an object under such a name, and it belongs to no history.
+Invariant: a round confirms or claims only after a check that no prune had freed the names that it has read. An owner
+that has slept for long may store an object under such a name, and it belongs to no history.
 """
 
 from collections.abc import Iterator, Sequence
@@ -30,6 +30,7 @@ from bankd.storage.archive.timelines import Timeline
 from bankd.storage.archive.together import together
 from bankd.storage.replica.jobs import Work, io_step
 from bankd.values.backup_tickets import FollowArchive, Standing
+from bankd.values.copies import evolve
 
 LOOK_S: Final = 1.0  # how often an idle standby looks for the next log object
 AT_ONCE: Final = 8  # log objects that are fetched together
@@ -91,13 +92,17 @@ class Follower:
         fetched, is_at_end = yield from self._fetch()
         if not fetched and not must_check:
             return Step.CHECKED if self._is_at_position(page) and self.position.base else Step.LEFT
+        # No name after the newest base is free while that base exists. An older base may have arrived after a prune.
+        newest_base = max([self.position.base, *self.timeline.bases[-1:]])
         is_intact, has_news, current = yield from together(
-            is_base_stored(self._catalog, self.position),
+            is_base_stored(self._catalog, attrs.evolve(self.position, base=newest_base)),
             self._joiner.has_news(self.timeline.number, is_thorough=True),
             self._catalog.current(self.timeline.number),
         )
         self._check_at_s = self._clocks.monotonic_s() + RENEW_S
         if not is_intact or has_news or not all(map(self._may_follow, fetched)):
+            return Step.LEFT
+        if self._misses_known_end(fetched, is_at_end):
             return Step.LEFT
         if not ((yield from self._adopt(page, fetched)) if fetched else self._is_at_position(page)):
             return Step.LEFT
@@ -106,6 +111,9 @@ class Follower:
         if not is_at_end:
             self._look_at_s = -inf
             return Step.MOVED
+        if fetched and page.standing == Standing.EXPIRES:  # The new entries may have that expiry.
+            standing = (yield from io_step(partial(self._source.read_log, NO_ENTRIES))).standing
+            page = evolve(page, standing=standing)
         return (yield from self._decide(page, current))
 
     def _is_at_position(self, page: LogPage) -> bool:
@@ -115,6 +123,17 @@ class Follower:
         """Return False for a seal, and for a new object of a writer that may be paying without waiting."""
         is_known = one.summary.end.index <= self.timeline.end.index
         return not one.summary.is_seal and (is_known or one.summary.owner is not None)
+
+    def _misses_known_end(self, fetched: list[_Fetched], is_at_end: bool) -> bool:
+        """Return whether the objects stop before the end that `timeline` had, or pass it by.
+
+        A prune has then freed names on the way to the newest base, so a free name is not the end of the log.
+        """
+        known = self.timeline.end
+        if self.position.end.index >= known.index:
+            return False
+        reached = next((one.summary.end for one in fetched if one.summary.end.index >= known.index), None)
+        return is_at_end if reached is None else (reached.index, reached.digest) != (known.index, known.digest)
 
     # Copying
 

@@ -44,6 +44,7 @@ from bankd.shipper.refusal import (
     refusal_at_opening,
     refusal_while_running,
 )
+from bankd.shipper.shipment import is_base_stored
 from bankd.shipper.source import NO_ENTRIES, Clocks, LogSource
 from bankd.shipper.succession import Way, find_way
 from bankd.shipper.verdict import Verdict
@@ -359,9 +360,15 @@ class Joiner:
         return attrs.evolve(comparison, timelines=timelines)
 
     def _seal(self, timeline: Timeline) -> Work[bool]:
+        """Return whether the timeline now ends with a seal.
+
+        If this process has slept, the timeline may have gone on, and a prune may have freed the name. Such a seal ends
+        nothing, and a new timeline would drop the writes after it.
+        """
         last = Position.at_end_of(timeline)
         seal = objects.encode_seal(last.end, last.base, last.next_serial, last.owner)
-        return self._catalog.create(objects.log_name(timeline.number, timeline.next_object), seal)
+        is_created = yield from self._catalog.create(objects.log_name(timeline.number, timeline.next_object), seal)
+        return is_created and (yield from is_base_stored(self._catalog, last))
 
     def _begin(self, comparison: ArchiveComparison, reason: str) -> Work[Timeline | None]:
         """Create the next timeline. Return None if another shipper wins the race, so that the next round retries."""

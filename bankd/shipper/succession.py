@@ -28,6 +28,7 @@ from bankd.shipper.source import NO_ENTRIES, LogSource
 from bankd.shipper.verdict import Verdict
 from bankd.storage.archive import objects
 from bankd.storage.archive.catalog import Catalog
+from bankd.storage.archive.completeness import require_complete
 from bankd.storage.archive.timelines import Timeline, newest_time_ns
 from bankd.storage.replica.jobs import Work, io_step
 
@@ -63,8 +64,12 @@ def find_way(
         return Way(start=last)
     start = yield from _position_at(catalog, head, page.applied_index, page.digest)
     if start is not None:
-        is_far_behind = last.base > start.end.index and last.serial - start.serial > INSTANCE_OBJECTS
-        return Way(must_fetch=True) if is_far_behind and can_fetch else Way(start=start)
+        if last.base <= start.end.index:
+            return Way(start=start)
+        if can_fetch and last.serial - start.serial > INSTANCE_OBJECTS:
+            return Way(must_fetch=True)
+        if (yield from _has_all_objects(catalog, start, last)):
+            return Way(start=start)
     next_name = objects.log_name(head.number, head.next_object)
     if page.applied_index > last.end.index and (yield from catalog.has(next_name)):
         return Way()  # The head has grown since it was read, and another shipper of this folder may be following it.
@@ -122,6 +127,13 @@ def _position_at(catalog: Catalog, head: Timeline, index: int, digest: bytes) ->
     return Position(head.number, summary.before, 0, max(summary.serial - 1, 0), 0)
 
 
+def _has_all_objects(catalog: Catalog, start: Position, last: Position) -> Work[bool]:
+    """Return whether the log between two positions is complete. The first object may have arrived after a prune."""
+    firsts = yield from catalog.log_objects(last.timeline, start.end.index)
+    stored = sum(first <= last.last_object for first in firsts)
+    return not start.serial or stored == last.serial - start.serial  # Old objects have no serial numbers.
+
+
 def _loses_nothing(catalog: Catalog, notes: Notes, comparison: ArchiveComparison, head: Timeline) -> Work[bool]:
     """Return whether the archive has each write that the folder has acknowledged."""
     if comparison.now.last_write == head.end.last_write:
@@ -141,5 +153,26 @@ def _still_has(catalog: Catalog, left_at: Position) -> Work[bool]:
     try:
         end = (yield from catalog.summary(left_at.timeline, left_at.last_object)).end
     except ArchiveDamaged:
-        return min((yield from catalog.bases(left_at.timeline)), default=0) > left_at.end.index  # It was pruned.
-    return (end.index, end.digest) == (left_at.end.index, left_at.end.digest)
+        return (yield from _is_pruned(catalog, left_at.timeline, left_at.end.index))
+    if (end.index, end.digest) == (left_at.end.index, left_at.end.digest):
+        return True
+    # Another instance may have stored this object late, after a prune had freed its name.
+    return (yield from _is_pruned(catalog, left_at.timeline, max(end.index, left_at.end.index)))
+
+
+def _is_pruned(catalog: Catalog, timeline: int, index: int) -> Work[bool]:
+    """Return whether a timeline can be restored only from bases after this index.
+
+    An earlier base does not count without its log. It has arrived after the prune that deleted that log.
+    """
+    bases = yield from catalog.bases(timeline)
+    earlier = [base for base in bases if base <= index]
+    if earlier == bases:
+        return False
+    if not earlier:
+        return True
+    try:
+        yield from require_complete(catalog, timeline, earlier, trusts_old_log=True)
+    except ArchiveDamaged:
+        return True
+    return False

@@ -183,7 +183,7 @@ class Instance:
     def _restore_and_open(self):
         while self.folder is None:
             yield from self._restore()
-        self.node = FolderNode(self.world, self.folder)
+        self.node = self._new_node()
         try:
             yield from self._open(self._new_process())
         except BankReplaced:
@@ -204,6 +204,9 @@ class Instance:
             self.folder.restore_note, self.folder.has_shipped = restored[1], True
             history = world.history_of(self.folder.bank)
             assert history[: len(promised or ())] == (promised or ()), "a restore lacks what was shown before it began"
+
+    def _new_node(self):
+        return FolderNode(self.world, self.folder)
 
     def _new_process(self):
         source, notes = Address(self.folder.bank), NotesOfProcess(self.folder)
@@ -262,7 +265,7 @@ class Instance:
             return
         if process is self.processes[0]:  # The next process becomes the host.
             self.node.kill()
-            self.node = FolderNode(self.world, self.folder)
+            self.node = self._new_node()
         process.kill()
         self.processes.remove(process)
         self._opened = [other for other in self._opened if other is not process]

@@ -320,12 +320,16 @@ class _Asked(Exception):
 class Process:
     """A shipper with its five jobs. `source` is its bank, and `find_node` returns the node that gets its next call."""
 
-    def __init__(self, world, source, notes, find_node, is_active=lambda: True):
+    is_requesting = False  # A caller in this process waits for the archive, so it ships even if it is not active.
+
+    def __init__(
+        self, world, source, notes, find_node, is_active=lambda: True, *, clocks=None, catalog=None, fetch=None
+    ):
         self.world, self.notes, self.is_alive = world, notes, True
         self._find_node, self._is_active = find_node, is_active
-        clocks = Clocks(lambda: world.now_ns / S, lambda: world.now_ns)
+        clocks = clocks or Clocks(lambda: world.now_ns / S, lambda: world.now_ns)
         warn = world.warnings.append
-        self.core = core = Shipper(source, SlowCatalog(Route(world, self)), clocks, notes, warn)
+        self.core = core = Shipper(source, catalog or SlowCatalog(Route(world, self)), clocks, notes, warn, fetch=fetch)
         if (earlier := notes.progress()) is not None:
             core.restorable = earlier.covered
         self.health = Health(core, world.store.location, 1.0, clocks, warn, warn)
@@ -358,9 +362,9 @@ class Process:
         core, waiters = self.core, self._waiters
         if job in (waiters.poll, waiters.confirm):
             return self._with_node(job())
-        if self._is_active() or (waiters.has_tickets and core.is_prepared):
+        if self._is_active() or self.is_requesting or (waiters.has_tickets and core.is_prepared):
             return job()
-        return core.prepare() if job == core.ship and not core.is_prepared else iter(())
+        return core.prepare() if job == core.ship and not core.is_prepared else _without_steps(lambda: None)
 
     def confirm_backup(self, request):
         if self._ticket is None:
@@ -391,7 +395,7 @@ class Process:
 
         call = node.new_call(request, on_answer)
         yield lambda: node.is_alive and node.confirm(call)
-        while not answers and node.is_alive and world.now_ns < call.deadline_ns:
+        while not answers and node.is_alive and node.monotonic_s() * S < call.deadline_ns:
             world.sleep(1)
             yield None
         if not answers or isinstance(answers[0], Refusal):

@@ -17,7 +17,7 @@ from bankd.backup.new_cluster import base_index_after
 from bankd.core.ledger.queries import FirstAccount, LogPage, Stamp
 from bankd.core.ledger.spilled import HistoryFile, RowKind
 from bankd.core.raft.messages import EntryType
-from bankd.errors import ArchiveUnreachable, Code, Refusal, Unavailable
+from bankd.errors import ArchiveUnreachable, BankError, Code, Refusal, Unavailable
 from bankd.pb.entry_pb2 import SealedBatch
 from bankd.shipper import bases, buffer
 from bankd.shipper.core import Shipper
@@ -257,10 +257,10 @@ class World:
             if job.step is not None and self.fault_rate and self.random.random() < 0.5:
                 self._arrive_late(job.step)
 
-    def start_prune(self):
+    def start_prune(self, keep_s=KEEP_S):
         def prune():
             timelines, _ = yield from self.catalog.survey()
-            for deletion in (yield from plan_prune(self.catalog, timelines, KEEP_S * S, self.now_ns)):
+            for deletion in (yield from plan_prune(self.catalog, timelines, int(keep_s * S), self.now_ns)):
                 log = [objects.log_name(deletion.timeline, first) for first in deletion.log_objects]
                 for name in deletion.first_names + self.random.sample(log, len(log)):
                     yield from io_step(partial(self.store.delete, name))
@@ -304,7 +304,7 @@ class World:
         elif fault != "fails":
             try:
                 step()
-            except ArchiveUnreachable as error:  # A test has taken the store down.
+            except (ArchiveUnreachable, BankError) as error:  # The store is down, or a node refuses.
                 job.error = error
         if fault:
             job.error = self.random.choice([ArchiveUnreachable(fault), Unavailable(Refusal(Code.UNAVAILABLE, "", ""))])
