@@ -28,6 +28,8 @@ TABLE = [
     (errors.Overloaded, Exit.UNAVAILABLE),
     (errors.DeadlineExceeded, Exit.UNAVAILABLE),
     (errors.OutcomeUnknown, Exit.OUTCOME_UNKNOWN),
+    (errors.ReplacedUnavailable, Exit.UNAVAILABLE),
+    (errors.ReplacedOutcomeUnknown, Exit.OUTCOME_UNKNOWN),
     (errors.IdConflict, Exit.ID_CONFLICT),
 ]
 

@@ -20,14 +20,17 @@ from tests.embedded.waiting import ONE_ATTEMPT_S
         ({"expiry_ns": 11}, True),
         ({"short_of": "disk"}, True),
         ({"replaced": "a note"}, True),
+        ({"follows": True}, True),
         ({"expiry_ns": None, "committed_version": 1}, False),
     ],
 )
 def test_bank_is_ready_once_its_version_is_in_effect_and_no_hold_can_expire(differences, is_ready):
-    state = SimpleNamespace(**{"expiry_ns": 10, "short_of": "", "replaced": None, "committed_version": 2} | differences)
+    usual = {"expiry_ns": 10, "short_of": "", "replaced": None, "follows": False, "committed_version": 2}
+    state = SimpleNamespace(**usual | differences)
     raft = SimpleNamespace(committed_version=state.committed_version, configuration=SimpleNamespace(version=2))
     replica = SimpleNamespace(raft=raft, ledger=SimpleNamespace(next_expiry_ns=state.expiry_ns))
-    assert run._is_up_to_date(SimpleNamespace(replica=replica, resources=state, write_gate=state), 10) == is_ready
+    node = SimpleNamespace(replica=replica, resources=state, write_gate=state, backup_gate=state)
+    assert run._is_up_to_date(node, 10) == is_ready
 
 
 def test_closing_waits_for_each_stage_of_a_snapshot():
