@@ -327,9 +327,9 @@ def store_bases_often(monkeypatch):
 COMMON = {"ok", "OUTCOME_UNKNOWN", "BACKUP_BEHIND", "BANK_REPLACED", "late", "answer lost", "read at once", "deleted"}
 COMMON |= {"claim for a read", "claim for a write", "claim lost to a put", "put lost", "second process", "clean close"}
 COMMON |= {"standby answers a read", "standby answers a repeat", "start on an empty disk", "running bank replaced"}
-COMMON |= {"put under a pruned name", "put of a killed process"}
 RARE = {"claim under a pruned name", "claim of a killed process", "replaced instance pays again", "CANNOT_FOLLOW"}
 RARE |= {"seal", "put lost to a seal", "gap", "folder replaced at its opening", "NO_BACKUP"}
+RARE |= {"put under a pruned name", "put of a killed process"}
 
 
 def test_instances_take_turns_without_a_loss_or_a_stale_answer(monkeypatch):
@@ -337,8 +337,10 @@ def test_instances_take_turns_without_a_loss_or_a_stale_answer(monkeypatch):
     assert COMMON - run_seeds(run_history, range(9)).keys() == set()
 
 
-@pytest.mark.parametrize("event", ["overlap_with_reader", "sleep_through_prune"])
-def test_an_owner_gives_no_outdated_answer_after_a_takeover(event, monkeypatch):
+@pytest.mark.parametrize(
+    ("event", "path"), [("overlap_with_reader", "read at once"), ("sleep_through_prune", "put under a pruned name")]
+)
+def test_an_owner_gives_no_outdated_answer_after_a_takeover(event, path, monkeypatch):
     """These histories are short, and have only the event in which a lease or a put matters most."""
 
     def run_takeover(seed):
@@ -350,7 +352,7 @@ def test_an_owner_gives_no_outdated_answer_after_a_takeover(event, monkeypatch):
         return history.world.seen
 
     store_bases_often(monkeypatch)
-    assert run_seeds(run_takeover, range(10))["claim for a write"]
+    assert run_seeds(run_takeover, range(10))[path]
 
 
 @pytest.mark.seeds
