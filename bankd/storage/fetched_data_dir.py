@@ -28,11 +28,11 @@ _OUTDATED: Final = f"{META}.outdated"
 
 def coming_identity(disk: Disk, path: Path) -> Identity | None:
     """Return the identity with which a node would start here, also during step 2 or 3. Raises as `read_identity`."""
-    # The last read finds a META that has moved up meanwhile.
     with suppress(DiskFailed):
         if (identity := read_identity(disk, path) or _fetched_identity(disk, path)) is not None:
             return identity
-    return read_identity(disk, path)
+    # Another process may have moved a META between the two reads, or during one of them.
+    return read_identity(disk, path) or _fetched_identity(disk, path)
 
 
 def _fetched_identity(disk: Disk, path: Path) -> Identity | None:
@@ -46,8 +46,9 @@ def install_fetched(disk: Disk, path: Path) -> None:
     """
     if (identity := _fetched_identity(disk, path)) is None:
         return
-    if read_identity(disk, path) == identity:  # The node's clients then see only one more start.
-        copy_starts(disk, path / WAL, path / FETCHED / WAL, identity)
+    # Clients then see only one more start, and a note about an earlier start is never taken for one about a later.
+    if (outdated := read_identity(disk, path)) is not None:
+        copy_starts(disk, path / WAL, outdated, path / FETCHED / WAL, identity)
     disk.rename(path / META, path / FETCHED / _OUTDATED)
     disk.fsync_dir(path / FETCHED)
     disk.fsync_dir(path)

@@ -178,9 +178,9 @@ def read_state(disk: Disk, directory: Path, identity: Identity) -> StateFound:
     return stored
 
 
-def copy_starts(disk: Disk, source: Path, target: Path, identity: Identity) -> None:
-    """Give a new log of the same node the starts of the log that it replaces. Raises as `read_state`, and DiskFull."""
-    old, new = read_state(disk, source, identity).newest, read_state(disk, target, identity).newest
+def copy_starts(disk: Disk, source: Path, source_identity: Identity, target: Path, identity: Identity) -> None:
+    """Give a new log the starts of the log that it replaces. Raises as `read_state`, and DiskFull."""
+    old, new = read_state(disk, source, source_identity).newest, read_state(disk, target, identity).newest
     if old is not None and new is not None:
         slot = attrs.evolve(new, sequence=0, starts=old.starts)
         replace_file(disk, target / STATE, encode_slot(slot).ljust(STATE_BYTES, b"\0"))
