@@ -10,6 +10,8 @@ The copy is made inside the folder, by one process at a time, and then installed
 | has no bank                                      | the node's first start                          |
 | has the same cluster (shipper/succession.py)     | the running node, which then restarts           |
 | has a cluster that a restore has replaced        | the opening, between two starts of the node     |
+
+Invariant: no process deletes a copy that a node may be installing. That node can run in another process.
 """
 
 import os
@@ -27,11 +29,14 @@ from bankd.base.config import Config
 from bankd.base.system.file_errors import explain
 from bankd.base.system.os_files import lock_file
 from bankd.base.text.shell import shell_word
+from bankd.client.drivers.clocks import time_of_day_ns
 from bankd.client.sync import SyncBankClient
-from bankd.client.toolkit.reads import follow_archive
+from bankd.client.toolkit.reads import follow_archive, read_log
+from bankd.core.ledger.queries import NO_ENTRIES
 from bankd.core.raft.messages import Configuration
 from bankd.embedded import forks
 from bankd.embedded.environment import FolderDisk, lacks_bank
+from bankd.embedded.node import EmbeddedNode
 from bankd.errors import (
     TRY_LATER,
     ArchiveDamaged,
@@ -44,15 +49,18 @@ from bankd.errors import (
     NodeError,
 )
 from bankd.shipper.folder_notes import FolderNotes
+from bankd.shipper.nodes import stamp_hash_at
 from bankd.shipper.notes import Position
 from bankd.shipper.succession import is_continuable
+from bankd.storage.archive import objects
 from bankd.storage.archive.catalog import Catalog
 from bankd.storage.archive.fetching import run_requests
 from bankd.storage.archive.timelines import Target, Timeline, choose, heads
 from bankd.storage.fetched_data_dir import install_fetched
 from bankd.storage.files.disk import OsDisk
-from bankd.storage.files.file_names import FETCHED, FETCHING, META, WAL
+from bankd.storage.files.file_names import FETCHED, FETCHING, META, SHIPPER, WAL
 from bankd.storage.files.identity import Identity
+from bankd.storage.files.replaced_note import USE_THE_OTHER
 from bankd.storage.files.shipper_files import open_shipper_file
 from bankd.storage.install_data_dir import DATA_DIRECTORIES, read_identity
 from bankd.storage.log.state_file import read_state
@@ -88,6 +96,7 @@ def fetch_missing_bank(catalog: Catalog, config: Config, require_wanted: Require
         with fetching(config, require_wanted) as fetcher:
             if lacks_bank(folder):
                 fetcher.fetch(catalog, head, with_notes=True)
+                fetcher.may_discard = False
     except _MayBePaying as error:
         if lacks_bank(folder):  # Another process may just have made both the bank and the archive.
             advice = f"{_restore_advice(catalog)}; a new bank needs an archive of its own"
@@ -102,18 +111,23 @@ def replace_running_bank(
     Raises BankReplaced, with `can_restore`, if the archive has another cluster. Otherwise raises as `extracting` does.
     """
     with fetching(config, require_wanted) as fetcher:
+        # Another process may have had its copy installed meanwhile. The node answers only after that has ended.
+        if read_log(bank, NO_ENTRIES, RESTART_S).instance != instance:
+            return
         try:
             is_same_cluster = fetcher.fetch(catalog, with_notes=False)
         except _MayBePaying:
             return  # The shipper's next comparison refuses the bank.
         if not is_same_cluster:
             raise _replaced(f"{catalog.store.location} holds a restored bank (open this folder again)")
+        fetcher.may_discard = False
         while True:  # The node restarts without an answer, and its next start refuses the call.
             require_wanted()
             try:
                 follow_archive(bank, FollowArchive(instance, is_fetched=True), RESTART_S)
             except BankError as error:
                 if not (isinstance(error, TRY_LATER) and error.retryable):
+                    fetcher.may_discard = error.reason == "CANNOT_FOLLOW"
                     return
 
 
@@ -124,6 +138,7 @@ class Fetcher:
     _config: Config
     _require_wanted: RequireWanted
     has_copy: bool = False
+    may_discard: bool = False  # The copy is this fetcher's, and has not been left to a node.
 
     @property
     def _folder(self) -> Path:
@@ -157,6 +172,7 @@ class Fetcher:
                     notes.note_fetch(Position.at_end_of(head))
 
         self.discard()
+        self.may_discard = True
         present = read_identity(OsDisk(), self._folder)
         with (
             replaying_head(catalog, head, self._require_wanted) as file,
@@ -174,8 +190,34 @@ class Fetcher:
                 FolderDisk(may_create=True), path, identity, header, header.index, snapshot.chunks(), options, history,
                 [file.parent], before_usable=write_notes,
             )  # fmt: skip
+            if is_same_cluster:
+                self._require_pruned_upload(catalog, file.parent / "trial")
         self.has_copy = True
         return is_same_cluster
+
+    def _require_pruned_upload(self, catalog: Catalog, workspace: Path) -> None:
+        """Raise BankReplaced if the folder's last upload was pruned, and the copy lacks the last write of that upload.
+
+        The archive is then an older copy that has gone on, and only the bank's history still shows that.
+        """
+        with closing(FolderNotes(catalog.store.location, self._folder)) as notes:
+            left_at = notes.position()
+        if left_at is None or (stamp := left_at.end.stamp) is None:
+            return
+        if left_at.last_object and run_requests(catalog.has(objects.log_name(left_at.timeline, left_at.last_object))):
+            return  # The shipper has compared it.
+        # A start adds an entry, so the copy itself must not be opened.
+        shutil.copytree(self._folder / FETCHED, workspace, ignore=shutil.ignore_patterns(f"{SHIPPER}*"))
+        node = EmbeddedNode(workspace, listen=None, settings={}, cluster=None, clock_ns=time_of_day_ns, create=False)
+        with closing(node):
+            node.open()
+            with SyncBankClient(node.address, local_node=node) as trial:
+                is_lost = stamp_hash_at(trial, stamp.index) not in (stamp.hash, None)
+        if is_lost:
+            raise BankReplaced(
+                f"{self._folder} is out of date, and has an acknowledged write at index {stamp.index} that "
+                f"{catalog.store.location} lacks, as when an older copy of the archive has gone on ({USE_THE_OTHER})"
+            )
 
     def install(self, start: int) -> None:
         """Replace the folder's bank by the copy, unless its node runs, or has started again since this start."""
@@ -189,8 +231,8 @@ class Fetcher:
             identity = read_identity(disk, folder)
             state = None if identity is None else read_state(disk, folder / WAL, identity).newest
             if state is not None and state.starts.boots == start:
+                self.has_copy = self.may_discard = False
                 install_fetched(disk, folder)
-                self.has_copy = False
 
     def discard(self) -> None:
         """Delete the copy, unless it is complete, and the folder has no other bank."""
@@ -218,8 +260,9 @@ def fetching(config: Config, require_wanted: RequireWanted) -> Iterator[Fetcher]
         try:
             yield fetcher
         finally:
-            with suppress(OSError):
-                fetcher.discard()
+            if fetcher.may_discard:
+                with suppress(OSError):
+                    fetcher.discard()
 
 
 def _try_lock(file: BinaryIO) -> bool:

@@ -18,8 +18,10 @@ from collections.abc import Collection
 
 from bankd.errors import ArchiveDamaged
 from bankd.shipper.comparison import ArchiveComparison
+from bankd.shipper.notes import Position
 from bankd.storage.archive import objects
 from bankd.storage.archive.catalog import Catalog
+from bankd.storage.archive.completeness import require_complete
 from bankd.storage.archive.objects import UNKNOWN_DIGEST, Origin
 from bankd.storage.archive.timelines import generation_of
 from bankd.storage.archive.together import together
@@ -37,6 +39,8 @@ def can_restore(catalog: Catalog, comparison: ArchiveComparison, *, has_no_early
         return False
     if comparison.is_archived:
         return True
+    if comparison.left_at is not None and (yield from lacks_last_upload(catalog, comparison.left_at)):
+        return False
     restore = comparison.restore_note
     has_only_restored_writes = restore is not None and restore.last_write == comparison.now.last_write
     if comparison.has_backup_wait and (has_no_early_answer or has_only_restored_writes) and _is_intact(comparison):
@@ -52,6 +56,38 @@ def can_restore(catalog: Catalog, comparison: ArchiveComparison, *, has_no_early
             heirs.add(number)
     # A timeline has a `start` only if it has an intact snapshot to restore from.
     return any(head.number in heirs and head.start and not head.damages for head in comparison.heads)
+
+
+def lacks_last_upload(catalog: Catalog, left_at: Position) -> Work[bool]:
+    """Return whether a timeline never got the folder's last upload, as when an older copy of it has gone on."""
+    if not left_at.last_object:
+        return False
+    try:
+        end = (yield from catalog.summary(left_at.timeline, left_at.last_object)).end
+    except ArchiveDamaged:  # embedded/fetching.py looks for the write of a pruned upload in the fetched bank.
+        return not (yield from _is_pruned(catalog, left_at.timeline, left_at.end.index))
+    if (end.index, end.digest) == (left_at.end.index, left_at.end.digest):
+        return False
+    # Another instance may have stored this object late, after a prune had freed its name.
+    return not (yield from _is_pruned(catalog, left_at.timeline, max(end.index, left_at.end.index)))
+
+
+def _is_pruned(catalog: Catalog, timeline: int, index: int) -> Work[bool]:
+    """Return whether no restore of a timeline needs the log up to this index.
+
+    An earlier base does not count without its log. It has arrived after the prune that deleted that log.
+    """
+    bases = yield from catalog.bases(timeline)
+    earlier = [base for base in bases if base < index]
+    if not earlier:
+        return True
+    if earlier == bases:
+        return False
+    try:
+        yield from require_complete(catalog, timeline, earlier, trusts_old_log=True)
+    except ArchiveDamaged:
+        return True
+    return False
 
 
 def _is_intact(comparison: ArchiveComparison) -> bool:

@@ -137,31 +137,7 @@ class Nodes:
         return self._readers[endpoint]
 
     def stamp_hash_at(self, index: int) -> bytes | None:
-        """Return the fingerprint of the first client write at or after `index`: b"" if none, None if unreadable."""
-        try:
-            # With `backup_wait`, any other read would wait for this very shipper. A stale read is exact once the node
-            # has applied the index, because the history never changes.
-            page = self._first_write(index, Stale())
-            if page.index < index:
-                page = self._first_write(index, LINEARIZABLE)
-        except BankError as error:
-            if error.reason == HISTORY_DAMAGED:  # A damaged old file must not stop the backup of new writes.
-                return None
-            raise
-        if not page.changes:
-            return b""
-        change = page.changes[0]
-        if change.account:  # The write opened an account.
-            return stamp_hash(change.index, change.time_ns, change.account.account)
-        return stamp_hash(change.index, change.time_ns, change.transfer.tx_id if change.transfer else "")
-
-    def _first_write(self, index: int, mode: ReadMode) -> ChangesPage:
-        kinds = [kind for kind in LegKind if kind is not LegKind.EXPIRE]
-        read = partial(self._bank.list_changes, limit=1, kinds=kinds, read=mode, timeout_s=READ_S)
-        page = read(after=index - 1)
-        while page.more and not page.changes:  # The node has scanned only expiries so far, which `kinds` omits.
-            page = read(after=page.position)
-        return page
+        return stamp_hash_at(self._bank, index)
 
     # Tickets
 
@@ -279,3 +255,32 @@ def _fetch_bytes(fetch: Fetch, begin: int, end: int) -> bytes:
 
 def _data_loss(message: str) -> BankError:
     return BankError(Refusal(Code.DATA_LOSS, SnapshotDamaged.reason, message))
+
+
+def stamp_hash_at(bank: SyncBankClient, index: int) -> bytes | None:
+    """Return the fingerprint of the first client write at or after `index`: b"" if none, None if unreadable."""
+    try:
+        # With `backup_wait`, any other read would wait for this very shipper. A stale read is exact once the node
+        # has applied the index, because the history never changes.
+        page = _first_write(bank, index, Stale())
+        if page.index < index:
+            page = _first_write(bank, index, LINEARIZABLE)
+    except BankError as error:
+        if error.reason == HISTORY_DAMAGED:  # A damaged old file must not stop the backup of new writes.
+            return None
+        raise
+    if not page.changes:
+        return b""
+    change = page.changes[0]
+    if change.account:  # The write opened an account.
+        return stamp_hash(change.index, change.time_ns, change.account.account)
+    return stamp_hash(change.index, change.time_ns, change.transfer.tx_id if change.transfer else "")
+
+
+def _first_write(bank: SyncBankClient, index: int, mode: ReadMode) -> ChangesPage:
+    kinds = [kind for kind in LegKind if kind is not LegKind.EXPIRE]
+    read = partial(bank.list_changes, limit=1, kinds=kinds, read=mode, timeout_s=READ_S)
+    page = read(after=index - 1)
+    while page.more and not page.changes:  # The node has scanned only expiries so far, which `kinds` omits.
+        page = read(after=page.position)
+    return page

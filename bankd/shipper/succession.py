@@ -21,14 +21,13 @@ import attrs
 from bankd.errors import ArchiveDamaged, BankReplaced
 from bankd.shipper.bases import INSTANCE_OBJECTS
 from bankd.shipper.comparison import HAD_STATE, ArchiveComparison
-from bankd.shipper.descent import can_restore
+from bankd.shipper.descent import can_restore, lacks_last_upload
 from bankd.shipper.notes import Notes, Position
 from bankd.shipper.ownership import Holder, holder_of, replaced_by
 from bankd.shipper.source import NO_ENTRIES, LogSource
 from bankd.shipper.verdict import Verdict
 from bankd.storage.archive import objects
 from bankd.storage.archive.catalog import Catalog
-from bankd.storage.archive.completeness import require_complete
 from bankd.storage.archive.timelines import Timeline, newest_time_ns
 from bankd.storage.replica.jobs import Work, io_step
 
@@ -143,36 +142,4 @@ def _loses_nothing(catalog: Catalog, notes: Notes, comparison: ArchiveComparison
     if left_at is None or left_at.timeline != head.number:
         return (yield from can_restore(catalog, comparison, has_no_early_answer=is_clean))
     has_shipped_all = is_clean or comparison.now.last_write == left_at.end.last_write
-    return has_shipped_all and (yield from _still_has(catalog, left_at))
-
-
-def _still_has(catalog: Catalog, left_at: Position) -> Work[bool]:
-    """Return whether a timeline has the folder's last upload. An older copy of the archive may have gone on without."""
-    if not left_at.last_object:
-        return True
-    try:
-        end = (yield from catalog.summary(left_at.timeline, left_at.last_object)).end
-    except ArchiveDamaged:
-        return (yield from _is_pruned(catalog, left_at.timeline, left_at.end.index))
-    if (end.index, end.digest) == (left_at.end.index, left_at.end.digest):
-        return True
-    # Another instance may have stored this object late, after a prune had freed its name.
-    return (yield from _is_pruned(catalog, left_at.timeline, max(end.index, left_at.end.index)))
-
-
-def _is_pruned(catalog: Catalog, timeline: int, index: int) -> Work[bool]:
-    """Return whether a timeline can be restored only from bases after this index.
-
-    An earlier base does not count without its log. It has arrived after the prune that deleted that log.
-    """
-    bases = yield from catalog.bases(timeline)
-    earlier = [base for base in bases if base <= index]
-    if earlier == bases:
-        return False
-    if not earlier:
-        return True
-    try:
-        yield from require_complete(catalog, timeline, earlier, trusts_old_log=True)
-    except ArchiveDamaged:
-        return True
-    return False
+    return has_shipped_all and not (yield from lacks_last_upload(catalog, left_at))
