@@ -4,38 +4,45 @@ import itertools
 import os
 import random
 import re
+import shutil
 import signal
 import socket
 import subprocess
 import sys
 import threading
-from collections import deque
+import time
+from collections import defaultdict, deque
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
+from typing import NamedTuple
 
+from bankd import NO_FLOOR, open_bank
+from bankd.backup import Archive
 from bankd.storage.files.shipper_files import shipper_files
-from tests import ROOT
 from tests.requirements import check_marks, lacks
+from tests.shipper.harness import ends
 from tests.waiting import GIVE_UP_S, POLL_S, is_running, wait_until
 
 WORKERS = 3
 CUSTOMERS = 6
+PAYMENTS = 20  # between two events
 
-# Each program begins with this. The manual's code then has the patience for a busy machine.
-PRELUDE = f"""
+PRELUDE = """
 import logging, os
-from functools import partial
 import bankd
+
+logging.basicConfig(filename="warnings")
+options = dict(shared=True, create=False, backup=os.environ["ARCHIVE"])
+"""
+
+# A busy machine must not end these waits.
+PATIENCE = f"""
 from bankd.embedded import backup
 from bankd.shipper import health
 
-logging.basicConfig(filename="warnings")
-backup.OPEN_S = backup.FINISH_S = health.WARN_AFTER_S = {GIVE_UP_S}
-options = dict(timeout_s={GIVE_UP_S})
-bankd.open_bank = partial(bankd.open_bank, **options)
-options |= dict(shared=True, create=False, backup=os.environ["ARCHIVE"])
+backup.OPEN_S = backup.FINISH_S = health.WARN_AFTER_S = options["timeout_s"] = {GIVE_UP_S}
 """
 
 # /ORDER/AMOUNT pays bob, and / shows his balance. An error of the bank is a 503 with its reason.
@@ -84,12 +91,6 @@ async def application(scope, receive, send):
 """
 
 
-def start_code(archive):
-    section = (ROOT / "docs/operate/backup.md").read_text().partition("## Run on disks that do not last")[2]
-    blocks = re.findall(r"```python\n(.*?)```", section, re.DOTALL)
-    return next(code for code in blocks if ".restore(" in code).replace("s3://acme/bank", archive)
-
-
 def uwsgi_command():
     """Return the start of a command that serves the module `shop`."""
     check_marks("uWSGI")
@@ -113,26 +114,17 @@ def command_of(server, listener):
 class Instance:
     """The shop on one disk. `close` kills what is left of it."""
 
-    def __init__(self, server, disk, archive):
+    def __init__(self, server, disk, archive, prelude):
         self.disk, self.folder = disk, disk / "my-bank"
-        self._server, self._archive = server, archive
+        self._server, self._prelude = server, prelude
         self._master = None
         # gunicorn puts its control socket into one of the last two.
         self._environ = os.environ | {"ARCHIVE": archive, "HOME": str(disk), "XDG_RUNTIME_DIR": str(disk)}
 
     def start(self):
-        """Run the manual's start code, and then the server. Return False if that code raises BankReplaced."""
+        """Start the server, and wait until each worker has opened the bank."""
         self.disk.mkdir(exist_ok=True)
-        program = [sys.executable, "-c", f"{PRELUDE}\n{start_code(self._archive)}\nbank.close()"]
-        ran = subprocess.run(program, cwd=self.disk, env=self._environ, capture_output=True, text=True)
-        if ran.returncode:
-            assert "errors.BankReplaced" in ran.stderr.splitlines()[-1], ran.stderr
-            return False
-        self._start_server()
-        return True
-
-    def _start_server(self):
-        (self.disk / "shop.py").write_text(PRELUDE + (ASGI if self._server == "uvicorn" else WSGI))
+        (self.disk / "shop.py").write_text(self._prelude + (ASGI if self._server == "uvicorn" else WSGI))
         for path in self.disk.glob("ready-*"):
             path.unlink()
         with socket.create_server(("127.0.0.1", 0)) as listening, open(self.disk / "log", "w") as log:
@@ -213,39 +205,66 @@ class Books:
         assert restored.items() <= self.ordered.items()
 
 
+class Payment(NamedTuple):
+    port: int  # of the instance that has acknowledged it
+    acknowledged_s: float
+
+
 class Customers:
-    """The customers of one instance. Each pays and reads in turn."""
+    """Each customer pays and reads in turn. Setting `port` moves their next requests, as a load balancer does."""
 
     def __init__(self, port, books):
-        self.payments, self.errors, self.done = [], [], threading.Event()
-        self._port, self._books = port, books
+        self.port, self.payments, self.done = port, [], threading.Event()
+        self.errors_by_port = defaultdict(list)
+        self._books = books
+
+    @property
+    def errors(self):
+        """The reasons of the errors of the instance that now gets the requests."""
+        return self.errors_by_port[self.port]
 
     def shop(self):
         while not self.done.is_set():
-            order = self._books.next_order()
-            is_paid = self._request(f"/{order}/{self._books.ordered[order]}") == order
+            order, port = self._books.next_order(), self.port
+            is_paid = self._request(port, f"/{order}/{self._books.ordered[order]}") == order
             self._books.record(order, is_paid=is_paid)
             if is_paid:
-                self.payments.append(order)
-            if (balance := self._request("/")) is not None:
-                self._books.balances.append(int(balance))
+                self.payments.append(Payment(port, time.monotonic()))
+            self.read(self.port)
 
-    def _request(self, path):
+    def read(self, port):
+        """Return whether an instance shows a balance. That must include each payment acknowledged before."""
+        paid = sum(map(self._books.ordered.get, self._books.paid.copy()))
+        if (balance := self._request(port, "/")) is None:
+            return False
+        assert int(balance) >= paid, "an instance shows an outdated balance"
+        self._books.balances.append(int(balance))
+        return True
+
+    def _request(self, port, path):
         """Return the body of a successful response, or else None."""
-        connection = HTTPConnection("127.0.0.1", self._port, timeout=2 * GIVE_UP_S)
+        connection = HTTPConnection("127.0.0.1", port, timeout=2 * GIVE_UP_S)
         with closing(connection), suppress(ConnectionError, HTTPException):
             connection.request("POST", path)
             response = connection.getresponse()
             body = response.read().decode()
             if response.status == 200:
                 return body
-            self.errors.append(body)
+            self.errors_by_port[port].append(body)
         self.done.wait(POLL_S)
         return None
 
     def wait_for_payments(self, count):
-        wanted = len(self.payments) + count
-        wait_until(f"{count} more are paid", lambda: len(self.payments) >= wanted)
+        """Wait until the instance that now gets the requests has acknowledged so many more."""
+        known = len(self.payments)
+        wait_until(
+            f"{count} more are paid", lambda: sum(one.port == self.port for one in self.payments[known:]) >= count
+        )
+
+    def longest_pause_s(self, since):
+        """Return the longest time between two payments, from the one at this position on."""
+        times_s = sorted(payment.acknowledged_s for payment in self.payments[since:])
+        return max(later - earlier for earlier, later in itertools.pairwise(times_s))
 
 
 @contextmanager
@@ -259,3 +278,71 @@ def shopping(instance, books):
             customers.done.set()
     for customer in running:
         customer.result()
+
+
+class Deploy(NamedTuple):
+    """What the customers have seen of one deploy."""
+
+    start_s: float  # until the new server was healthy
+    pause_s: float  # the longest time without a payment
+    errors: list[str]  # of the new instance, and of the old one while it had the traffic
+    warnings: list[str]  # of the new instance
+
+
+class Shop:
+    """Makes a bank, and instances of its shop, which `stack` ends. An impatient shop has the default timeouts."""
+
+    def __init__(self, server, archive, place, stack, *, is_patient=True):
+        self.books = Books()
+        self._server, self._archive, self._place, self._stack = server, archive, place, stack
+        self._prelude = PRELUDE + (PATIENCE if is_patient else "")
+        self._disks = itertools.count()
+        with open_bank(place / "first", backup=archive, timeout_s=GIVE_UP_S) as bank:
+            bank.create_account("ann", floor=NO_FLOOR)
+            bank.create_account("bob")
+
+    def start_instance(self):
+        """Start a server on an empty disk."""
+        instance = Instance(self._server, self._place / f"disk-{next(self._disks)}", self._archive, self._prelude)
+        self._stack.enter_context(closing(instance)).start()
+        return instance
+
+    def deploy_under_load(self, count):
+        """Replace the running instance so many times while customers pay, and return each `Deploy`.
+
+        The old server gets SIGTERM or SIGKILL, either as soon as the traffic has moved, or after the new one has paid.
+        """
+        endings = [(Instance.terminate, 0), (Instance.close, 1), (Instance.terminate, 1), (Instance.close, 0)]
+        deploys, old = [], self.start_instance()
+        with shopping(old, self.books) as customers:
+            customers.wait_for_payments(PAYMENTS)
+            for stop, payments_before_stop in itertools.islice(itertools.cycle(endings), count):
+                began_s, last_payment, known_errors = (
+                    time.monotonic(),
+                    len(customers.payments) - 1,
+                    len(customers.errors),
+                )
+                new = self.start_instance()
+                customers.errors_by_port[new.port] = []  # An earlier instance may have had this port.
+                assert customers.read(new.port), f"the health check fails: {customers.errors_by_port[new.port]}"
+                start_s, errors = time.monotonic() - began_s, customers.errors[known_errors:]
+                customers.port = new.port
+                customers.wait_for_payments(payments_before_stop)
+                stop(old)
+                shutil.rmtree(old.disk)
+                customers.wait_for_payments(PAYMENTS)
+                pause_s = customers.longest_pause_s(last_payment)
+                deploys.append(Deploy(start_s, pause_s, errors + customers.errors, new.warnings()))
+                old = new
+            old.close()
+        return deploys
+
+    def assert_nothing_is_lost(self):
+        """Check the archive, which must have one timeline, and compare a restored bank with the books."""
+        archive = Archive(self._archive)
+        checked = archive.check(replay=True)
+        assert (checked.faults, checked.warnings) == ((), ())
+        assert len(ends(self._archive)) == 1
+        archive.restore(self._place / "last")
+        with open_bank(self._place / "last", timeout_s=GIVE_UP_S) as bank:
+            self.books.assert_kept(list(bank.iter_transfers("bob")))

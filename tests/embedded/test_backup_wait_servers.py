@@ -3,74 +3,52 @@
 The store is MinIO. Customers pay and read throughout each stop, and the last restore must explain all that they saw.
 """
 
-import itertools
+import os
 import shutil
 import time
-from contextlib import ExitStack, closing
+from contextlib import ExitStack
 
 import pytest
 
-from bankd import NO_FLOOR, open_bank
-from bankd.backup import Archive
-from tests.embedded.shop_servers import Books, Instance, shopping
+from tests.embedded.shop_servers import PAYMENTS, Instance, Shop, shopping
 from tests.shipper.conftest import minio, on_s3, proxy, use_store  # noqa: F401
-from tests.waiting import GIVE_UP_S, wait_until
+from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.processes, pytest.mark.faults, pytest.mark.tools]
 
-PAYMENTS = 20  # between two events
-LATENCY_S = 0.01  # of each request to the store, so that an early answer would often precede its upload
-
-
-class Shop:
-    """Makes the instances of one shop, and checks its archive."""
-
-    def __init__(self, server, archive, place, stack):
-        self.books = Books()
-        self._server, self._archive, self._place, self._stack = server, archive, place, stack
-        self._disks = itertools.count()
-
-    def new_instance(self):
-        instance = Instance(self._server, self._place / f"disk-{next(self._disks)}", self._archive)
-        return self._stack.enter_context(closing(instance))
-
-    def deploy(self):
-        instance = self.new_instance()
-        assert instance.start()
-        return instance
-
-    def serve_until(self, stop, instance):
-        """Stop an instance under load. Neither its customers nor its log may have seen a problem."""
-        with shopping(instance, self.books) as customers:
-            customers.wait_for_payments(PAYMENTS)
-            stop(instance)
-        assert (customers.errors, instance.warnings()) == ([], [])
-
-    def assert_nothing_is_lost(self):
-        archive = Archive(self._archive)
-        archive.restore(self._place / "last")
-        with open_bank(self._place / "last", timeout_s=GIVE_UP_S) as bank:
-            self.books.assert_kept(list(bank.iter_transfers("bob")))
-        checked = archive.check(replay=True)
-        assert (checked.faults, checked.warnings) == ((), ())
-        print(f"{next(self._disks)} disks, {len(self.books.paid)} payments, {len(self.books.balances)} reads")
+LATENCY_S = 0.03  # of each request to the store, so that an early answer would often precede its upload
+DEPLOYS = int(os.environ.get("BANKD_DEPLOYS", "20"))
 
 
 @pytest.fixture(params=["gunicorn", "uvicorn", "uwsgi"])
 def shop(request, on_s3, proxy, use_store, tmp_path):  # noqa: F811
-    with open_bank(tmp_path / "first", backup=on_s3, timeout_s=GIVE_UP_S) as bank:
-        bank.create_account("ann", floor=NO_FLOOR)
-        bank.create_account("bob")
-        bank.backup.wait()
-    use_store(proxy.environment)
-    proxy.fault = lambda: time.sleep(LATENCY_S)
     with ExitStack() as stack:
-        yield Shop(request.param, on_s3, tmp_path, stack)
+        shop = Shop(request.param, on_s3, tmp_path, stack)
+        use_store(proxy.environment)
+        proxy.fault = lambda: time.sleep(LATENCY_S)
+        yield shop
 
 
-def test_deploys_that_terminate_or_kill_the_server_lose_nothing(shop):
+def serve_until(stop, shop, instance):
+    """Stop an instance under load. Neither its customers nor its log may have seen a problem."""
+    with shopping(instance, shop.books) as customers:
+        customers.wait_for_payments(PAYMENTS)
+        stop(instance)
+    assert (customers.errors, instance.warnings()) == ([], [])
+
+
+@pytest.mark.parametrize("count", [2, pytest.param(DEPLOYS, marks=pytest.mark.nightly)])
+def test_deploys_under_load_lose_nothing_and_fail_no_call_of_the_instance_with_the_traffic(shop, count):
+    deploys = shop.deploy_under_load(count)
+    print("the longest pause of each deploy, in seconds:", *(f"{deploy.pause_s:.1f}" for deploy in deploys))
+    assert [(deploy.errors, deploy.warnings) for deploy in deploys] == [([], [])] * count
+    shop.assert_nothing_is_lost()
+
+
+@pytest.mark.nightly
+def test_starts_after_a_terminated_or_killed_server_lose_nothing(shop):
     for stop in (Instance.terminate, Instance.close, Instance.terminate):
-        shop.serve_until(stop, instance := shop.deploy())
+        serve_until(stop, shop, instance := shop.start_instance())
         shutil.rmtree(instance.disk)
     shop.assert_nothing_is_lost()
 
@@ -78,7 +56,7 @@ def test_deploys_that_terminate_or_kill_the_server_lose_nothing(shop):
 @pytest.mark.nightly
 def test_killed_hosts_and_shippers_lose_nothing(shop):
     for roles in (["host", "shipper"], ["shipper", "host"]):
-        instance = shop.deploy()
+        instance = shop.start_instance()
         with shopping(instance, shop.books) as customers:
             for role in roles:
                 customers.wait_for_payments(PAYMENTS)
@@ -92,13 +70,10 @@ def test_killed_hosts_and_shippers_lose_nothing(shop):
 
 @pytest.mark.nightly
 def test_rollback_to_the_disk_of_a_killed_server_loses_nothing(shop):
-    shop.serve_until(Instance.close, old := shop.deploy())
-    shop.serve_until(Instance.terminate, shop.deploy())
-    assert old.start()
-    [warning] = old.warnings()  # The start code has found the outdated folder, and has restored again.
-    assert "does not open: BANK_REPLACED" in warning
-    (old.disk / "warnings").write_text("")
-    shop.serve_until(Instance.close, old)
+    serve_until(Instance.close, shop, old := shop.start_instance())
+    serve_until(Instance.terminate, shop, shop.start_instance())
+    old.start()
+    serve_until(Instance.close, shop, old)
     shop.assert_nothing_is_lost()
 
 
@@ -109,33 +84,16 @@ def assert_replaced(customers):
 
 
 @pytest.mark.nightly
-def test_new_instance_replaces_an_idle_one_that_still_runs(shop):
-    old = shop.deploy()
+def test_of_two_busy_instances_the_new_one_goes_on_and_the_old_one_again_after_the_new_one_is_killed(shop):
+    old = shop.start_instance()
     with shopping(old, shop.books) as customers:
         customers.wait_for_payments(PAYMENTS)
-    new = shop.deploy()
-    with shopping(old, shop.books) as late_customers:
-        assert_replaced(late_customers)
-        shop.serve_until(Instance.close, new)
-    assert late_customers.payments == []
-    shop.assert_nothing_is_lost()
-
-
-@pytest.mark.nightly
-def test_exactly_one_of_two_busy_instances_goes_on(shop):
-    running = shop.deploy()
-    for _ in range(3):
-        with shopping(running, shop.books) as customers:
-            customers.wait_for_payments(PAYMENTS)
-            if (new := shop.new_instance()).start():
-                assert_replaced(customers)
-                running.close()
-                running = new
-            else:
-                customers.wait_for_payments(PAYMENTS)
-                assert customers.errors == []
-        print("the new instance goes on" if running is new else "the old instance goes on")
-    with shopping(running, shop.books) as customers:
+        new = shop.start_instance()
+        with shopping(new, shop.books) as new_customers:
+            assert_replaced(customers)
+            new_customers.wait_for_payments(PAYMENTS)
+            assert new_customers.errors == []
+            new.close()
         customers.wait_for_payments(PAYMENTS)
-        running.close()
+        old.close()
     shop.assert_nothing_is_lost()
