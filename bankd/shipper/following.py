@@ -142,9 +142,11 @@ class Follower:
         fetched: list[_Fetched] = []
         end, size_bytes = self.position.end.index, 0
         listed: list[int] = []
+        may_list = self._catalog.store.lists_ranges
         while len(fetched) < BATCH_OBJECTS and size_bytes < BATCH_BYTES:
             # Only an object says where the next one begins. With a listing, several can be fetched at once.
-            if len(fetched) == 2 and self._catalog.store.lists_ranges:
+            if len(fetched) == 2 and may_list:
+                may_list = False  # If a prune has deleted the third object, each listing would lead here again.
                 listed = yield from self._catalog.log_objects(self.timeline.number, end)
             firsts = [end + 1, *[first for first in listed if first > end + 1][: AT_ONCE - 1]]
             for one in (yield from together(*map(self._object, firsts))):

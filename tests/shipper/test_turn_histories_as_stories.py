@@ -38,11 +38,11 @@ class Story(History):
         self.pay(successor, times=12)
         return successor
 
-    def prune_and_wake(self, late_bases=()):
-        """Delete all before the newest base, and let the puts of these bases arrive. Wait until no instance sleeps."""
+    def prune_and_wake(self, late_objects=()):
+        """Delete all before the newest base, and then store these objects again. Wait until no instance sleeps."""
         self.world.start_prune(keep_s=0)
         self.world.pass_time(2)
-        self.world.store.objects.update(late_bases)
+        self.world.store.objects.update(late_objects)
         self.world.pass_time(SLEEP_S - 2)
 
 
@@ -126,4 +126,15 @@ def test_a_standby_whose_claim_has_arrived_after_a_prune_fetches_the_bank(story,
     story.go_on().kill()
     story.prune_and_wake()
     assert story.world.seen["claim under a pruned name"] == 1
+    story.wait_paying(standby)
+
+
+def test_a_standby_gets_past_an_interrupted_prune_that_has_left_its_next_two_objects(story):
+    world, standby = story.world, story.start_and_wait("none")
+    standby.freeze(SLEEP_S, stops_clock=False)
+    known = set(world.store.objects)
+    story.pay(story.first, times=12)
+    next_two = sorted(name for name in world.store.objects.keys() - known if "/log/" in name)[:2]
+    story.first.kill()
+    story.prune_and_wake({name: world.store.objects[name] for name in next_two})
     story.wait_paying(standby)
