@@ -227,6 +227,19 @@ class History:
             instance.on_put, self.traffic[instance] = None, "none"
         self.world.pass_time(HANG_S_MAX)
         assert self.world.run_until(lambda: not any(one.is_frozen or one.is_closing for one in self.running))
+        self.restart_writer_without_base()
+
+    def restart_writer_without_base(self):
+        """After a gap, only the folder that has begun the new timeline can store its first base.
+
+        If that instance has died before, all others refuse to go on until it is back, or a person restores the bank.
+        """
+        newest = self.world.timelines()[-1]
+        self.retire_stopped()
+        if not newest.bases and (folders := [one for one in self.old_folders if one.site == newest.origin.site]):
+            self.world.seen["timeline without a base"] += 1
+            self.start(folders[0], "none")
+            self.world.pass_time(HANG_S_MAX)
 
     def keep(self, number):
         """Stop or start instances until so many run, and return them."""
