@@ -140,6 +140,7 @@ def open_bank(
         it takes no writes. It still opens without `backup` and with `backup_wait=False`, for reads.
       BankError: a process of an older release runs the shared folder, and does not wait for its archive
         (`PROGRAM_TOO_OLD`).
+      ArchiveDamaged, ArchiveForked, MomentNotFound: the bank must be fetched, and a restore would fail, too.
       ArchiveUnreachable: the folder is missing or empty, and the store does not answer.
       NodeError: the bank cannot start for another reason, which the message explains.
     """

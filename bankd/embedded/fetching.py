@@ -285,6 +285,11 @@ def _head_of(catalog: Catalog) -> Timeline:
     """Return the timeline to continue. Raises _MayBePaying, ArchiveDamaged, and as `choose` does."""
     location = catalog.store.location
     timelines, _ = run_requests(catalog.survey(for_last_moment=True, is_brief=True))
+    if not any(timeline.has_had_base for timeline in timelines):
+        raise MomentNotFound(
+            f"{location} has no base yet, so its bank has acknowledged no write that waited for it (if that bank "
+            "still has its folder, open it there; if it is new, and its folder is lost, empty the archive)"
+        )
     head = choose(timelines, Target())
     if head.damages:
         raise ArchiveDamaged(f"{'; '.join(head.damages)} (to get what is left, {_restore_advice(catalog)})")

@@ -51,6 +51,7 @@ from bankd.server.node.serve import serve
 from bankd.server.node.tasks.readiness import can_read
 from bankd.types import LogIndex
 from bankd.values import late_numpy
+from bankd.values.backup_tickets import Standing
 
 log = logging.getLogger("bankd.embedded")
 
@@ -339,7 +340,8 @@ class Run:
             with trio.move_on_after(END_OF_WRITES_S_MAX):
                 # This begins with a read, which the replica gets after all writes that have passed the gate.
                 await _wait_until(node, lambda: not node.replica.has_waiting_writes)
-                node.backup_gate.is_closed = node.is_only_voter() and not node.replica.has_waiting_writes
+                if node.is_only_voter() and not node.replica.has_waiting_writes:
+                    node.backup_gate.closing = Standing.HANDS_OVER if is_used_by_others else Standing.CLOSED
         self._writes_ended.set()
 
     async def _report_ready(self, node: Node) -> None:

@@ -193,7 +193,8 @@ class Shipper:
         if relation_of(end, page) is not Relation.CONTINUES or not is_same_start:
             shipment.has_ended = True
             return False
-        shipment.closed_at = page.applied_index if page.standing == Standing.CLOSED else 0
+        shipment.closed_at = page.applied_index if page.standing in (Standing.CLOSED, Standing.HANDS_OVER) else 0
+        shipment.goes_on = page.standing == Standing.HANDS_OVER
         shipment.buffer.add(page, asked_ns)
         shipment.read_at_s = asked_s
         # The page covers only the tickets up to `ticket`. Those that were issued during the read need another round.
@@ -332,7 +333,7 @@ class Shipper:
                 page = yield from io_step(partial(self._source.read_log, NO_ENTRIES))
                 has_grace = page.standing != Standing.ACTIVE
         else:
-            shipment.owes_grace = last.owner is not None and not timeline.is_closed
+            shipment.owes_grace = timeline.may_have_lease
             if comparison.instance:
                 now_ns = self._clocks.wall_ns()
                 shipment.owner = new_owner(comparison.instance, self._notes.site, now_ns, after=last.owner)
@@ -372,11 +373,8 @@ class Shipper:
         """Take the first step towards a head that another instance has stored."""
         if way.must_fetch:
             assert self._fetch is not None, "the joiner knows whether the shipper can fetch"
-            page = yield from io_step(partial(self._source.read_log, NO_ENTRIES))
             # The node that was compared is the one to replace. A later start may have acknowledged writes.
-            instance = page.instance if comparison is None else comparison.instance
-            if comparison is None and page.rows:
-                return True
+            instance = self.joiner.instance
             self.is_fetching = True
             try:
                 yield from io_step(partial(self._fetch, instance))
@@ -396,7 +394,7 @@ class Shipper:
         if (way := self.joiner.way) is None or self._clocks.monotonic_s() >= self._compare_again_s:
             return False
         if way.error is not None:
-            self.answer = Answer(self._last_ticket, None, way.error)
+            self.answer = Answer(self._last_ticket, way.head_end, way.error)
         return True
 
     def _begin_following(self, start: Position, timeline: Timeline) -> None:
@@ -540,9 +538,12 @@ class Shipper:
         end = shipment.buffer.stored
         # A successor of a closed bank answers at once, so the lease of this bank's predecessor must be over, too.
         has_grace = shipment.owes_grace or self._clocks.monotonic_s() < shipment.grace_until_s
-        is_closed = shipment.closed_at == end.index and not has_grace
+        has_no_lease = shipment.closed_at == end.index and not has_grace
+        is_closed = has_no_lease and not shipment.goes_on
         site = shipment.site or self._notes.site
-        current = Current(end, shipment.last_object, shipment.base, site, is_closed, shipment.earlier_base)
+        current = Current(
+            end, shipment.last_object, shipment.base, site, is_closed, shipment.earlier_base, has_no_lease
+        )
         yield from self._catalog.replace(objects.current_name(shipment.timeline), objects.encode(current))
         shipment.renewed_at_s = self._clocks.monotonic_s()
         self._note_restorable(shipment)

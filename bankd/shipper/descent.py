@@ -12,6 +12,9 @@ an heir is a head that can be restored.
 That proof fails if the folder's last write lies in the middle of a timeline, or in one that never got a base. Both are
 common when instances overlap. With `backup_wait` the proof is not needed: the archive had each write before a client
 learned of it, so it is enough that the archive shows no loss.
+
+An instance overwrites its folder by itself (embedded/fetching.py). So it needs the proof in any case: it is not enough
+that a timeline which a restore has given up still has its writes, because a prune will delete them.
 """
 
 from collections.abc import Collection
@@ -37,18 +40,22 @@ def can_restore(catalog: Catalog, comparison: ArchiveComparison, *, has_no_early
         comparison = comparison.without_unshipped_writes()
     if not comparison.may_give_way:  # For example, the folder has a write that it has never shipped.
         return False
-    if comparison.is_archived:
-        return True
-    if comparison.left_at is not None and (yield from lacks_last_upload(catalog, comparison.left_at)):
-        return False
-    restore = comparison.restore_note
+    restore, left_at = comparison.restore_note, comparison.left_at
     has_only_restored_writes = restore is not None and restore.last_write == comparison.now.last_write
-    if comparison.has_backup_wait and (has_no_early_answer or has_only_restored_writes) and _is_intact(comparison):
+    needs_heir = bool(comparison.instance) and not has_only_restored_writes
+    is_intact = (
+        comparison.has_backup_wait and (has_no_early_answer or has_only_restored_writes) and _is_intact(comparison)
+    )
+    if not needs_heir and comparison.is_archived:
         return True
-    first = 1 if comparison.left_at is None else comparison.left_at.timeline  # where the folder last shipped
+    if left_at is not None and (yield from lacks_last_upload(catalog, left_at)):
+        return False
+    if not needs_heir and is_intact:
+        return True
+    first = 1 if left_at is None else left_at.timeline  # where the folder last shipped
     numbers = range(first, comparison.next_number)
     origins = yield from together(*[_origin(catalog, number) for number in numbers])
-    heirs: set[int] = set()
+    heirs = {first} if needs_heir and left_at is not None and _is_intact(comparison) else set()
     for number, origin in zip(numbers, origins, strict=True):
         if origin is None or origin.start.last_write == UNKNOWN_DIGEST:
             continue

@@ -211,11 +211,12 @@ class FolderNotes(ProcessNotes):
         self._write_hint(".position", position, must_sync=before is not None and before.timeline != position.timeline)
 
     def tenure(self) -> Tenure:
-        return self._read(Tenure, ".tenure") or super().tenure()
+        noted = self._read(Tenure, ".tenure")
+        return noted if noted is not None and noted.site == self.site else super().tenure()  # It may have been copied.
 
     def note_tenure(self, tenure: Tenure) -> None:
         if tenure != self.tenure():
-            self._write_hint(".tenure", tenure)
+            self._write_hint(".tenure", attrs.evolve(tenure, site=self.site))
         super().note_tenure(tenure)
 
     def progress(self) -> Progress | None:

@@ -216,18 +216,24 @@ class Follower:
         self.denial = None
         if owner is not None and holder is Holder.PAYER and standing is Standing.WRITES:
             self.denial = denial_of_claim(owner, self._notes.site, now_ns)
-        is_optional = standing is Standing.READS
+        is_optional = standing <= Standing.READS
         is_denied = self.denial is not None or (is_optional and self._clocks.monotonic_s() < self._denied_until_s)
-        if last.base and (is_denied or not must_claim(standing, holder)):
+        # The folder's last host was the payer. Without a claim it would fall silent, and its predecessor would go on.
+        goes_on = owner is not None and owner.id == tenure.id and owner.has_paid and tenure.has_paid and not is_closed
+        is_due = must_claim(standing, holder) or (goes_on and standing is Standing.FOLLOWS)
+        if last.base and (is_denied or not is_due):
             return Step.CHECKED
         is_taken = owner is not None and not is_closed and owner.id != tenure.id
         wants_to_pay = standing is Standing.WRITES
         successor = new_owner(
             page.instance, self._notes.site, now_ns, after=owner, is_taken=is_taken, wants_to_pay=wants_to_pay
         )
+        has_lease = owner is not None and not (sign is not None and sign.has_no_lease)
         try:
             yield from self._joiner.probe_once()
-            yield from self._claim(successor, has_lease=owner is not None and not is_closed, may_race=not is_optional)
+            yield from self._claim(
+                attrs.evolve(successor, has_paid=goes_on), has_lease=has_lease, may_race=not is_optional
+            )
         except ArchiveUnusable as error:
             if not last.base:
                 raise

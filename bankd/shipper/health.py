@@ -115,7 +115,9 @@ class Health:
             # Restart the lag's clock, because lag from a conflict says nothing about the speed of the store. `max`
             # keeps the value inf while this process is not the active shipper.
             self.working_since_s = max(self.working_since_s, self._clocks.monotonic_s())
-            if self.warns_of_conflict:
+            if self.warns_of_conflict and self._core.joiner.way is not None:  # A deploy is no danger to a restore.
+                self._warn_rarely(f"this instance takes no calls: {describe(conflict)}")
+            elif self.warns_of_conflict:
                 self._warn_rarely(conflict_warning(self._location, conflict))
         elif (why := self._why_behind()) is not None:
             self._warn_rarely(f"the backup is falling behind, and keeps trying: {why}")

@@ -29,7 +29,7 @@ from typing import Final
 import attrs
 
 from bankd.base.text.shell import shell_word
-from bankd.core.ledger.queries import FirstAccount
+from bankd.core.ledger.queries import FirstAccount, LogPage
 from bankd.errors import ArchiveDamaged, ArchiveForeign, ArchiveUnusable, BankReplaced, NodeError
 from bankd.shipper.comparison import ArchiveComparison, Relation
 from bankd.shipper.descent import can_restore
@@ -52,7 +52,7 @@ from bankd.storage.archive import objects
 from bankd.storage.archive.catalog import Catalog
 from bankd.storage.archive.objects import Bank, Earlier, Fork, Forks, Origin, Point
 from bankd.storage.archive.probe import probe
-from bankd.storage.archive.timelines import Timeline, heads, newest_of
+from bankd.storage.archive.timelines import Timeline, heads, newest_of, newest_time_ns
 from bankd.storage.archive.together import together
 from bankd.storage.files.replaced_note import Replacement
 from bankd.storage.replica.jobs import Work, io_step
@@ -89,6 +89,7 @@ class Joiner:
     _must_repair: bool = False  # An operator has asked for a repair, and its timeline has not begun yet.
     can_fetch: bool = False  # The shipper can replace the bank by a copy from the archive.
     way: Way | None = None  # how the bank gets to the head, if another instance has stored that (succession.py)
+    instance: int = 0  # the start of the node for which `way` was found
     has_sealed_owner: bool = False  # The last timeline began by sealing that of an instance which may have a lease.
     # True until the archive has accepted the bank once. Until then the stricter rules for opening a folder apply
     # (verdict.py), however late the store responds, unless another process is already running the bank.
@@ -130,8 +131,9 @@ class Joiner:
         archived = yield from self._read_bank()
         page = yield from io_step(partial(self._source.read_log, NO_ENTRIES))
         first_account = page.first_account
-        if archived is not None and first_account is None and page.instance and not page.rows and self.can_fetch:
-            self.way = Way(must_fetch=True)  # Another instance has opened the first account.
+        self.instance = page.instance
+        if archived is not None and archived.first_account != first_account and self._has_lost_first_race(page):
+            self.way = Way(must_fetch=True)
             return None
         require_same_bank(self._catalog.store.location, archived, first_account)
         if archived is None and not (self._waits_for_account and first_account is None):
@@ -143,11 +145,9 @@ class Joiner:
         comparison = yield from self._compare()
         self.way = yield from self._find_way(comparison)
         if self.way is not None:
-            self.conflict, self.is_opening = self.way.error, False
+            self.conflict, self.is_opening, self.instance = self.way.error, False, comparison.instance
             yield from io_step(self._notes.note_archive)
-            if self._notes.replacement() is not None:
-                yield from io_step(partial(self._notes.note_replacement, None))
-                yield from io_step(partial(self._source.read_log, NO_ENTRIES))  # This makes the node read the note.
+            yield from self._note_turn(self.way, comparison)
             return comparison
         replacement = yield from self._update_refusal(comparison)
         if replacement is not None:
@@ -164,6 +164,24 @@ class Joiner:
             yield from self.probe_once()
             yield from io_step(self._notes.note_archive)
         return comparison
+
+    def _has_lost_first_race(self, page: LogPage) -> bool:
+        """Return whether an instance was opened empty, and another one has begun the archive before it could."""
+        if not (page.instance and self.can_fetch):
+            return False
+        if page.first_account is None:
+            return not page.rows
+        return not self._notes.has_shipped and self._notes.has_no_early_answer()
+
+    def _note_turn(self, way: Way, comparison: ArchiveComparison) -> Work[None]:
+        """Keep a note in the folder while it is replaced, which also stops the programs that do not wait."""
+        noted, note = self._notes.replacement(), None
+        if way.error is not None:
+            as_of_ns = newest_time_ns(comparison.timelines) if noted is None else noted.as_of_ns
+            note = Replacement(str(way.error), comparison.archive, comparison.heads[0].number, as_of_ns, is_turn=True)
+        if note != noted:
+            yield from io_step(partial(self._notes.note_replacement, note))
+            yield from io_step(partial(self._source.read_log, NO_ENTRIES))  # This makes the node read the note.
 
     def _find_way(self, comparison: ArchiveComparison) -> Work[Way | None]:
         if self.is_kept or self._must_repair or not comparison.instance:
@@ -322,7 +340,7 @@ class Joiner:
         if sealed is None:
             return None
         self.has_sealed_owner = any(
-            one.owner is not None and one.owner.id != comparison.instance and not one.is_closed
+            one.may_have_lease and one.owner is not None and one.owner.id != comparison.instance
             for one in _predecessors(comparison)
         )
         return (yield from self._begin(sealed, _reason(sealed, is_damaged)))

@@ -40,7 +40,7 @@ from bankd.storage.replica.backup_folder import FIRST_PART, Fetch
 from bankd.storage.snapshots.format import SnapshotHeader, decode_header
 from bankd.storage.snapshots.reader import check_bytes
 from bankd.types import LINEARIZABLE, LegKind, ReadMode, Stale
-from bankd.values.backup_tickets import ConfirmBackup, FollowArchive
+from bankd.values.backup_tickets import ConfirmBackup, FollowArchive, Standing
 
 READ_S: Final = 1.0  # If no page begins to arrive in this time, or it pauses for as long, another node is asked.
 READ_S_MAX: Final = 8.0  # If no node answers, the time doubles up to this, since the nodes may be far or busy.
@@ -98,6 +98,11 @@ class Nodes:
         If every node that answers has compacted them, return a page that says so. If none answers, raise the first
         error, and allow the next call more time.
         """
+        page = self._read_log(after)
+        # No instance may continue a second copy: the bank does not wait for it, and would take that instance's writes.
+        return page if page.archive == self._archive else attrs.evolve(page, instance=0, standing=Standing.ACTIVE)
+
+    def _read_log(self, after: int) -> LogPage:
         errors: list[BankError] = []
         compacted: list[LogPage] = []
         for read in self._log_readers():

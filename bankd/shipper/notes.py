@@ -102,6 +102,7 @@ class Tenure:
 
     id: int = 0  # of the folder's last `Owner`
     has_paid: bool = False  # One of its owners has paid since the program opened the folder.
+    site: Site | None = attrs.field(default=None, eq=False)  # of the folder; only in its file
 
 
 @attrs.frozen

@@ -63,6 +63,7 @@ class Shipment:
     grace_until_s: float = -inf  # No ticket is confirmed before this time.
     put_for_ticket: int = 0  # the newest ticket that was issued before this shipper's last successful put began
     closed_at: int = 0  # the index at which the node has reported that it is closing; 0: it has not
+    goes_on: bool = False  # Other processes of the folder then go on.
 
     @property
     def position(self) -> Position:

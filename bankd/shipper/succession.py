@@ -28,6 +28,7 @@ from bankd.shipper.source import NO_ENTRIES, LogSource
 from bankd.shipper.verdict import Verdict
 from bankd.storage.archive import objects
 from bankd.storage.archive.catalog import Catalog
+from bankd.storage.archive.objects import Point
 from bankd.storage.archive.timelines import Timeline, newest_time_ns
 from bankd.storage.replica.jobs import Work, io_step
 
@@ -38,7 +39,8 @@ class Way:
 
     start: Position | None = None  # Follow the head's log from here.
     must_fetch: bool = False
-    error: BankReplaced | None = None
+    error: BankReplaced | None = None  # The instance is replaced,
+    head_end: Point | None = None  # by one whose log ends here.
 
 
 def is_continuable(head: Timeline) -> bool:
@@ -56,7 +58,7 @@ def find_way(
     tenure = notes.tenure()
     holder = holder_of(head.owner, is_closed=head.is_closed, seen_ns=head.end.seen_ns, now_ns=now_ns, own=tenure)
     if head.owner is not None and holder is Holder.PAYER and tenure.has_paid:
-        return Way(error=replaced_by(head.owner, notes.site))
+        return Way(error=replaced_by(head.owner, notes.site), head_end=head.end)
     page = yield from io_step(partial(source.read_log, NO_ENTRIES))
     last = Position.at_end_of(head)
     if (page.applied_index, page.digest) == (last.end.index, last.end.digest):
@@ -96,7 +98,9 @@ def _head_of_other(comparison: ArchiveComparison, notes: Notes) -> Timeline | No
         return head
     # The archive must still show the bank that has replaced this folder. An older copy of the archive does not.
     is_as_noted = note.archive == comparison.archive and head.number >= note.timeline
-    return head if is_as_noted and newest_time_ns(comparison.timelines) >= note.as_of_ns else None
+    # The time of an owner's last sign can go back, if the instance that it has replaced overwrites CURRENT.
+    is_as_new = note.is_turn or newest_time_ns(comparison.timelines) >= note.as_of_ns
+    return head if is_as_noted and is_as_new else None
 
 
 def _is_set_back_again(comparison: ArchiveComparison, head: Timeline) -> bool:

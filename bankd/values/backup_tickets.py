@@ -57,6 +57,7 @@ class Standing(IntEnum):
     EXPIRES = 3  # A read waits for the overdue expiry of a hold.
     WRITES = 4
     CLOSED = 5
+    HANDS_OVER = 6  # It is closing, and other processes of its folder go on.
 
 
 @attrs.frozen

@@ -500,7 +500,8 @@ class TurnInstance(Instance):
             node = self.node
             node.has_ended_writes = True
             yield from self._wait(lambda: not (node.queued or node.proposed), FINISH_S)
-            node.gate.is_closed = not (node.queued or node.proposed)
+            if not (node.queued or node.proposed):
+                node.gate.closing = Standing.HANDS_OVER if len(self.processes) > 1 else Standing.CLOSED
             process.is_requesting = True
             core.finish()
             yield from self._wait(lambda: core.is_finished, FINISH_S)

@@ -38,13 +38,14 @@ from typing import Final, NamedTuple, Protocol
 import attrs
 
 from bankd.base.text.shell import shell_word
-from bankd.core.ledger.queries import ListChanges, ReadLog
+from bankd.core.ledger.queries import ChangePosition, ChangesPage, ListChanges, ReadLog
 from bankd.core.replica import refusals
-from bankd.core.replica.effects import Result
+from bankd.core.replica.effects import ReadDone, Result
 from bankd.errors import ArchiveForked, BackupBehind, BankReplaced, Code, NoBackup, Refusal
 from bankd.server.node.replica_driver.calls import PendingCall
-from bankd.types import Stale
+from bankd.types import LogIndex, Stale
 from bankd.values.backup_tickets import BACKUP_CAUSE_KEY, LEASE_S, BackupTicket, ConfirmBackup, Standing
+from bankd.values.copies import evolve
 from bankd.wire.reads import Read
 from bankd.wire.requests import Request, Write
 
@@ -126,10 +127,6 @@ def shows_writes(request: Request) -> bool:
     return isinstance(request, Write)
 
 
-def _is_stale(request: Request) -> bool:
-    return isinstance(request, Read) and isinstance(request.mode, Stale)
-
-
 @attrs.define(eq=False, kw_only=True)
 class BackupGate:
     """The tickets of one start of a node, and the calls that wait for them. Each call gets exactly one `answer`.
@@ -148,7 +145,8 @@ class BackupGate:
     is_on: bool = False
     archive: str | None = None  # the path or URL of the awaited archive, if it is known; only for messages
     follows: bool = False
-    is_closed: bool = False  # The node is about to release the archive, so it takes no further lease.
+    closing: Standing | None = None  # CLOSED or HANDS_OVER: the node takes no further lease.
+    _archived_index: int = _UNCONFIRMED  # like `_stored_index`, but a conflict does not reset it
     _stored_index: int = _UNCONFIRMED  # the `applied_index` of the last confirmed ticket
     _lease: _Ticket | None = None
     _parked: list[_Parked] = attrs.Factory(list)
@@ -187,9 +185,15 @@ class BackupGate:
         return not self.is_on or (self._covers(self._lease, RENEW_S) and self._final_refusal() is None)
 
     @property
+    def knows_other_owner(self) -> bool:
+        """Whether a shipper has told this node that it does not own the archive."""
+        refusal = self._replaced or self._conflict
+        return (self.follows and self.is_confirmed) or (refusal is not None and refusal.reason == BankReplaced.reason)
+
+    @property
     def standing(self) -> Standing:
-        if self.is_closed:
-            return Standing.CLOSED
+        if self.closing is not None:
+            return self.closing
         if self.follows:
             return max(map(self._need_of, self._parked), default=Standing.FOLLOWS)
         return Standing.ACTIVE if self.is_confirmed or not self.is_on else Standing.FOLLOWS
@@ -209,12 +213,7 @@ class BackupGate:
 
         Both clocks must agree. The monotonic one may stand still while the machine sleeps, and the other may be set.
         """
-        if (
-            ticket is None
-            or ticket.applied_index < self._ledger.applied_index
-            or self.is_closed
-            or self._ledger.is_empty
-        ):
+        if ticket is None or ticket.applied_index < self._ledger.applied_index or self.closing or self._ledger.is_empty:
             return False
         return self._now_s() - ticket.issued_s < age_s_max and 0 <= self._wall_ns() - ticket.issued_ns < age_s_max * 1e9
 
@@ -269,7 +268,7 @@ class BackupGate:
     def holds(self, call: PendingCall, result: Result) -> bool:
         """With `backup_wait`, take over an answer that may be unconfirmed or outdated. Return whether it did so."""
         is_failure = isinstance(result, Refusal) and result.retryable  # It says nothing about the ledger.
-        if is_failure or not (shows_writes(call.request) or self._holds_stale_feed(call.request)):
+        if is_failure or not shows_writes(call.request):
             return False
         if self._covers(self._lease):
             if not (self._tickets or self._covers(self._lease, RENEW_S)):
@@ -279,24 +278,37 @@ class BackupGate:
         if is_read and self._held_reads >= self._held_reads_max:
             self._answer(call, self._behind())
         elif not self.follows:
-            self._held_reads += is_read
-            is_covered = self._tickets and self._covers(self._tickets[-1])
-            self._held.append(_Held(self._last_ticket if is_covered else self._ask(), call, result))
+            self._hold(call, result)
         elif is_read:
             self.park(call)
         else:  # The write was proposed just before this node lost the archive.
             self._answer(call, _outcome_unknown(refusals.standby()))
         return True
 
-    def _holds_stale_feed(self, request: Request) -> bool:
-        """Return whether to hold even a stale page of the change feed, which is done only while the store works.
+    def holds_stale_changes(self, call: PendingCall, result: Result) -> bool:
+        """Keep even a stale page of the change feed within the archived log. Return whether this takes the call over.
 
-        The next owner uses the index of an entry that was never stored again, so a watch must not get past it.
+        Another instance would use the index of a lost entry again, and a watch that had passed it would not notice.
         """
-        if not (isinstance(request, Read) and isinstance(request.query, ListChanges)) or self.follows:
+        request = call.request
+        if not (isinstance(request, Read) and isinstance(request.query, ListChanges) and isinstance(result, ReadDone)):
             return False
-        is_ahead = self.is_confirmed and self._ledger.applied_index > self._stored_index
-        return is_ahead and not self._is_overdue and self._final_refusal() is None
+        page, archived = result.answer, self._archived_index
+        if not isinstance(page, ChangesPage) or archived == _UNCONFIRMED or self._ledger.is_archived(archived):
+            return False
+        if not page.changes or page.changes[-1].position.index <= archived:
+            end = max(ChangePosition(LogIndex(archived + 1), 0), request.query.after or ChangePosition(LogIndex(0), 0))
+            self._answer(call, evolve(result, answer=attrs.evolve(page, position=min(page.position, end))))
+        elif self._final_refusal() or self._is_overdue or self._held_reads >= self._held_reads_max:
+            self._answer(call, self._final_refusal() or self._behind())
+        else:
+            self._hold(call, result)
+        return True
+
+    def _hold(self, call: PendingCall, result: Result) -> None:
+        self._held_reads += isinstance(call.request, Read)
+        is_covered = self._tickets and self._covers(self._tickets[-1])
+        self._held.append(_Held(self._last_ticket if is_covered else self._ask(), call, result))
 
     def park(self, call: PendingCall, *, is_new_write: bool = False) -> None:
         """Keep a call of a standby until the archive has been read again, or until this node owns it."""
@@ -384,6 +396,7 @@ class BackupGate:
         elif conflict is None and self.follows:
             self.set_following(follows=False)
         self._stored_index = ticket.applied_index if conflict is None else _UNCONFIRMED
+        self._archived_index = max(self._archived_index, self._stored_index)
         self._lease = ticket if conflict is None and not self.follows else None
         self._conflict = conflict
         self._ask_again_s = inf if conflict is None else self._now_s() + ASK_AGAIN_S
@@ -442,7 +455,6 @@ class BackupGate:
         def is_late(waiting: _Held | _Parked) -> bool:
             return now_s + BEFORE_DEADLINE_S >= waiting.call.deadline_ns / 1e9
 
-        self._release(lambda held: _is_stale(held.call.request) and (self._is_overdue or is_late(held)), None)
         if self.is_on and (refusal := self._final_refusal()) is not None:
             self._refuse_waiting(lambda _: True, refusal)
         self._refuse_waiting(is_late, self._behind())

@@ -31,7 +31,7 @@ from bankd.core.replica.effects import Result
 from bankd.errors import Code, NoBackup, NodeError, Refusal
 from bankd.server.node.io.environment import Environment
 from bankd.server.node.io.replies import Replies
-from bankd.server.node.replica_driver.backup_gate import BackupGate
+from bankd.server.node.replica_driver.backup_gate import BackupGate, shows_writes
 from bankd.server.node.replica_driver.calls import PendingCall
 from bankd.storage.files import awaited_archive, shipper_files
 from bankd.storage.files.disk import OsDisk
@@ -80,7 +80,7 @@ class BackupMode:
         self._follows_members = self._may_wait and bool(backed_up) and not self._may_get_new_notes
         self._has_archive = False
         # At its first opening with an archive, a folder gets its notes only after the node has begun to take calls.
-        self._is_opened_with_archive = environment.archive is not None
+        self._opened_with = environment.archive
         self._archive = environment.archive  # whose shippers may confirm
         self._is_archive_begun = False  # A note in the folder says that `_archive` has existed.
         self._is_named_archive_begun = self._has_folder and backed_up in shipper_files.archives_of(folder)
@@ -90,7 +90,7 @@ class BackupMode:
         self._other_choosers: set[Replies] = set()  # the clients whose choice differs from `_waits_by_default`
         self._stale_readers: set[Replies] = set()
         self._may_answer_early = not environment.backup_wait  # at any time during this start
-        self._may_take_turns = self._is_opened_with_archive
+        self._may_take_turns = self._opened_with is not None
         self._has_answered_early = not environment.backup_wait
         self._is_clean = False  # No client has been told of a write that the archive lacks.
         if self._may_wait and not is_only_voter() and not self._follows_members:
@@ -111,6 +111,11 @@ class BackupMode:
             | (Feature.ARCHIVE_BEGUN if is_begun else 0)
             | (Feature.CHOOSES_BACKUP_WAIT if self._is_shared else 0)
         )
+
+    @property
+    def main_archive(self) -> str:
+        """The `lock_name` of the archive that the folder waits for, or is about to, or ""."""
+        return self._opened_with or self._archive or ""
 
     @property
     def takes_turns(self) -> bool:
@@ -135,7 +140,7 @@ class BackupMode:
             self._write_clean_start()
 
     def _read_notes(self) -> None:
-        is_given_archive = self._is_opened_with_archive or self._named_archive is not None
+        is_given_archive = self._opened_with is not None or self._named_archive is not None
         self._has_archive = self._may_wait and (is_given_archive or has_archive(self._folder))
         self._is_clean &= self._has_archive
         is_untouched = self._has_archive and not self._has_had_shipper
@@ -189,7 +194,10 @@ class BackupMode:
 
     def check(self, client: Replies, request: Request) -> Refusal | None:
         """Return why a new call cannot begin, or None."""
-        if self._waits(client, request):
+        # A standby's state may be outdated, so even a write that need not wait must first take the archive over.
+        if self._waits(client, request) or (
+            isinstance(request, Write) and self.takes_turns and self._gate.knows_other_owner
+        ):
             return self._gate.check(request)
         if isinstance(request, Write) and not self._has_answered_early:
             self._has_answered_early = True
@@ -198,7 +206,11 @@ class BackupMode:
 
     def holds(self, call: PendingCall, result: Result) -> bool:
         """Let the gate take over an answer that must wait for the archive. Return whether it did so."""
-        return self._waits(call.replies, call.request) and self._gate.holds(call, result)
+        if not (self._waits(call.replies, call.request) or (isinstance(call.request, Write) and self.takes_turns)):
+            return False
+        if shows_writes(call.request):
+            return self._gate.holds(call, result)
+        return self.takes_turns and self._gate.holds_stale_changes(call, result)
 
     def _waits(self, client: Replies, request: Request) -> bool:
         if isinstance(request, Read):

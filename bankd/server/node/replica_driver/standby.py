@@ -124,8 +124,10 @@ class Standby:
         node = self._node
         if not (isinstance(result, ReadDone) and isinstance(result.answer, LogPage)):
             return result
-        instance = self._instance if node.backup_mode.takes_turns else 0
-        return evolve(result, answer=evolve(result.answer, instance=instance, standing=node.backup_gate.standing))
+        mode = node.backup_mode
+        instance = self._instance if mode.takes_turns else 0
+        page = evolve(result.answer, instance=instance, standing=node.backup_gate.standing, archive=mode.main_archive)
+        return evolve(result, answer=page)
 
     def follow(self, call: PendingCall, request: FollowArchive) -> None:
         """Take a call of FollowArchive."""
