@@ -25,7 +25,7 @@ from bankd.shipper.descent import can_restore, lacks_last_upload
 from bankd.shipper.notes import Notes, Position
 from bankd.shipper.ownership import Holder, holder_of, replaced_by
 from bankd.shipper.source import NO_ENTRIES, LogSource
-from bankd.shipper.verdict import Verdict
+from bankd.shipper.verdict import Row, Verdict
 from bankd.storage.archive import objects
 from bankd.storage.archive.catalog import Catalog
 from bankd.storage.archive.objects import Point
@@ -74,7 +74,8 @@ def find_way(
     next_name = objects.log_name(head.number, head.next_object)
     if page.applied_index > last.end.index and (yield from catalog.has(next_name)):
         return Way()  # The head has grown since it was read, and another shipper of this folder may be following it.
-    is_own_log = head.owner is not None and head.owner.id == tenure.id
+    # Without proof that it has the head's writes, a folder that went on from its own log would make a fork.
+    is_own_log = head.owner is not None and head.owner.id == tenure.id and comparison.row_of(head) is not Row.NO_STAMP
     if holder is Holder.NOBODY and (is_own_log or comparison.relations[head.number] in HAD_STATE):
         return None
     if not can_fetch or not (yield from _loses_nothing(catalog, notes, comparison, head)):

@@ -138,3 +138,18 @@ def test_a_standby_gets_past_an_interrupted_prune_that_has_left_its_next_two_obj
     story.first.kill()
     story.prune_and_wake({name: world.store.objects[name] for name in next_two})
     story.wait_paying(standby)
+
+
+def test_a_folder_that_cannot_prove_that_the_last_object_is_its_own_fetches_the_bank_and_makes_no_fork(story):
+    """The object ends within a burst, the process dies before it notes that, and a snapshot hides the digest."""
+    world, bank = story.world, story.first.folder.bank
+    known = set(world.store.objects)
+    for number in range(-200, 0):
+        world.append(bank, Payment(number, number))
+    while not any("/log/" in name for name in world.store.objects.keys() - known):
+        world.pass_time(0.0001)
+    story.first.kill()
+    bank.take_snapshot()
+    story.first.start()
+    story.wait_paying(story.first)
+    assert len(world.timelines()) == 1
