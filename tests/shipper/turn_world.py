@@ -26,6 +26,7 @@ from bankd.shipper.threads import FINISH_S
 from bankd.storage.archive import objects
 from bankd.storage.archive.timelines import Target, choose, generation_of, heads
 from bankd.storage.replica.jobs import next_step, run_steps
+from bankd.values.backup_tickets import Standing
 from bankd.values.copies import evolve
 from tests.shipper.copy_model import begins_with
 from tests.shipper.wait_instances import OPEN_S, READ, WRITE, Instance, NotesOfProcess, WaitFolder
