@@ -180,7 +180,7 @@ def test_read_late_in_the_lease_is_answered_and_asks_for_the_next_lease(node):
         lambda node: vars(node).update(now_s=LEASE_S, clock_set_s=-LEASE_S),
         lambda node: setattr(node, "applied_index", 1),
         lambda node: setattr(node, "is_empty", True),
-        lambda node: setattr(node.gate, "is_closed", True),
+        lambda node: setattr(node.gate, "closing", Standing.CLOSED),
         lambda node: node.gate.set_following(follows=True),
     ],
     ids=["machine slept", "clock set back", "wall clock stopped", "new entry", "no account", "closed", "standby"],
