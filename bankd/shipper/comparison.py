@@ -108,6 +108,10 @@ class ArchiveComparison:
     @property
     def may_open(self) -> bool:
         is_new_rewind = self._is_unshipped_rewind and not self.is_overruled_rewind and not self.has_backup_wait
+        # An instance may have paid there, and this one cannot prove that it has those writes. It must not fork.
+        owners = [head.owner for head in self.heads if self.forks_from(head)] if len(self.heads) == 1 else []
+        if self.instance and any(owner is not None and owner.id != self.instance for owner in owners):
+            return False
         is_taken_over = self.successor is not None
         return verdict_allows_opening(self.verdict, is_taken_over=is_taken_over, is_new_rewind=is_new_rewind)
 

@@ -35,7 +35,6 @@ import attrs
 from bankd.errors import ArchiveDamaged, NodeError
 from bankd.shipper import buffer
 from bankd.shipper.bases import BaseSaver
-from bankd.shipper.buffer import Buffer
 from bankd.shipper.comparison import ArchiveComparison, Relation, relation_of
 from bankd.shipper.evidence import newest_since
 from bankd.shipper.following import Follower, Step
@@ -325,7 +324,7 @@ class Shipper:
         if comparison.instance and not is_own and comparison.now.index == last.end.index:
             self._begin_following(last, timeline)  # The bank has no entry with which it could claim the timeline.
             return True
-        shipment = self._begin_shipment(last, timeline)
+        shipment = Shipment.after(last, timeline)
         has_grace = False
         if is_own or timeline.number == comparison.next_number:
             shipment.owner, has_grace = last.owner, self.joiner.has_sealed_owner
@@ -347,20 +346,6 @@ class Shipper:
             self._note_loss()
         self._note_position(shipment)
         return True
-
-    def _begin_shipment(self, last: Position, timeline: Timeline) -> Shipment:
-        """Return a shipment that continues at `last`. `timeline` may have been read earlier."""
-        return Shipment(
-            timeline=last.timeline,
-            buffer=Buffer(last.end),
-            last_object=last.last_object,
-            serial=last.serial,
-            base=last.base,
-            earlier_base=max((base for base in timeline.bases if base < last.base), default=0),
-            is_audited=not last.base,  # With a base, what earlier shippers have stored must still be checked for holes.
-            site=timeline.site,
-            last_owner=last.owner,
-        )
 
     def _note_position(self, shipment: Shipment) -> None:
         self._notes.note_position(shipment.position)
@@ -408,7 +393,7 @@ class Shipper:
         if step is Step.LEFT:
             self.follower = None
         elif step is Step.OWNS:
-            self.follower, self.shipment = None, self._begin_shipment(last, follower.timeline)
+            self.follower, self.shipment = None, Shipment.after(last, follower.timeline)
             self.shipment.owner, self.shipment.grace_until_s = last.owner, follower.grace_until_s
             self._note_position(self.shipment)
         elif step is Step.CHECKED:

@@ -205,10 +205,10 @@ class FolderNotes(ProcessNotes):
     def note_position(self, position: Position) -> None:
         before = self._position or self.position()
         super().note_position(position)
-        # Sync when the bank moves to another timeline (a branch of the archive's history). Otherwise a power loss could
+        # Sync when the bank joins a timeline (a branch of the archive's history). Otherwise a power loss could
         # bring back the note with the old timeline. If an operator has replaced the old timeline with `backup keep`,
         # this bank would then be refused as a replaced copy, although it is the real one.
-        self._write_hint(".position", position, must_sync=before is not None and before.timeline != position.timeline)
+        self._write_hint(".position", position, must_sync=before is None or before.timeline != position.timeline)
 
     def tenure(self) -> Tenure:
         noted = self._read(Tenure, ".tenure")

@@ -20,7 +20,16 @@ from bankd.core.raft.messages import Entry
 from bankd.errors import ArchiveDamaged, ArchiveUnusable, BankError, NodeError
 from bankd.shipper.joining import Joiner
 from bankd.shipper.notes import Notes, Position, Tenure
-from bankd.shipper.ownership import GRACE_S, RENEW_S, Holder, denial_of_claim, holder_of, must_claim, new_owner
+from bankd.shipper.ownership import (
+    GRACE_S,
+    RENEW_S,
+    SETTLING_S,
+    Holder,
+    denial_of_claim,
+    holder_of,
+    must_claim,
+    new_owner,
+)
 from bankd.shipper.shipment import is_base_stored
 from bankd.shipper.source import NO_ENTRIES, Clocks, LogSource
 from bankd.storage.archive import objects
@@ -205,6 +214,8 @@ class Follower:
             # Without a response to its put, or in another shipper, it is only known that the claim was made by now.
             index, until_s = self._claimed or (0, inf)
             self.grace_until_s = until_s if index == last.end.index else self._clocks.monotonic_s() + GRACE_S
+            self._claimed = last.end.index, self.grace_until_s
+            yield from self._joiner.probe_once()
             return Step.OWNS
         sign = current if current is not None and current.end.index == last.end.index else None
         is_closed = sign is not None and sign.is_closed
@@ -213,6 +224,8 @@ class Follower:
         if holder is Holder.PAYER and tenure.has_paid:
             return Step.LEFT  # It is replaced.
         standing = Standing(page.standing)
+        if standing is Standing.EXPIRES and owner is not None and now_ns - owner.since_ns < SETTLING_S * 1e9:
+            standing = Standing.READS  # The owner is about to record that expiry.
         self.denial = None
         if owner is not None and holder is Holder.PAYER and standing is Standing.WRITES:
             self.denial = denial_of_claim(owner, self._notes.site, now_ns)
@@ -230,7 +243,8 @@ class Follower:
         )
         has_lease = owner is not None and not (sign is not None and sign.has_no_lease)
         try:
-            yield from self._joiner.probe_once()
+            if not has_lease:  # Otherwise the owner has tested the store, and this shipper does so during the grace.
+                yield from self._joiner.probe_once()
             yield from self._claim(
                 attrs.evolve(successor, has_paid=goes_on), has_lease=has_lease, may_race=not is_optional
             )

@@ -41,6 +41,7 @@ PROBATION_S: Final = 300.0
 PROBATION_RENEW_S: Final = 3.0
 PROBATION_SILENT_S: Final = 10.0
 ARRIVING_S: Final = 10.0  # how long an instance that has claimed for a write gets to store it
+SETTLING_S: Final = 3.0  # how long any new owner gets to record an overdue expiry
 TURNS_S: Final = 60.0  # Two instances may take the bank from each other twice in this time.
 FORMERS: Final = 2
 

@@ -6,7 +6,7 @@ core.py has the three jobs that use this state: read, ship and save_base.
 from collections import deque
 from collections.abc import Iterable
 from math import inf
-from typing import Final, NamedTuple, TypeGuard
+from typing import Final, NamedTuple, Self, TypeGuard
 
 import attrs
 
@@ -16,6 +16,7 @@ from bankd.shipper.notes import Position
 from bankd.storage.archive import objects
 from bankd.storage.archive.catalog import Catalog
 from bankd.storage.archive.objects import Origin, Owner, Point, Site
+from bankd.storage.archive.timelines import Timeline
 from bankd.storage.archive.together import together
 from bankd.storage.replica.jobs import Work
 
@@ -64,6 +65,21 @@ class Shipment:
     put_for_ticket: int = 0  # the newest ticket that was issued before this shipper's last successful put began
     closed_at: int = 0  # the index at which the node has reported that it is closing; 0: it has not
     goes_on: bool = False  # Other processes of the folder then go on.
+
+    @classmethod
+    def after(cls, last: Position, timeline: Timeline) -> Self:
+        """Return a shipment that continues at `last`. `timeline` may have been read earlier."""
+        return cls(
+            timeline=last.timeline,
+            buffer=Buffer(last.end),
+            last_object=last.last_object,
+            serial=last.serial,
+            base=last.base,
+            earlier_base=max((base for base in timeline.bases if base < last.base), default=0),
+            is_audited=not last.base,  # With a base, what earlier shippers have stored must still be checked for holes.
+            site=timeline.site,
+            last_owner=last.owner,
+        )
 
     @property
     def position(self) -> Position:

@@ -60,8 +60,9 @@ def test_closing_ships_the_last_write_and_no_new_bank_begins_in_place_of_a_lost_
 def test_folder_that_stayed_behind_pays_nothing_also_without_its_backup(pay_once, folder, archive):
     pay_blocking(folder, archive)
     pay_blocking(shutil.copytree(folder, folder.with_name("moved")), archive)
-    with pytest.raises(BankReplaced):
+    with pytest.raises(BankReplaced) as refused:
         pay_once(folder, archive)
+    assert type(refused.value) is BankReplaced  # from the opening, and not from the call
     assert_is_closed(folder)
     with open_bank(folder, backup_wait=False) as bank:
         assert bank.try_transfer("ann", "bob", 1).error.reason == "BANK_REPLACED"

@@ -69,12 +69,12 @@ def test_a_hint_outlasts_its_process_unless_it_is_torn(notes, tmp_path):
     assert (first.position(), notes().position()) == (POSITION, None)
 
 
-def test_the_position_is_synced_only_when_its_timeline_changes(notes, monkeypatch):
+def test_the_position_is_synced_only_when_it_joins_a_timeline(notes, monkeypatch):
     synced = []
     monkeypatch.setattr(folder_notes, "sync_file", lambda _: synced.append(notes().position().timeline))
     for timeline in 1, 1, 2, 2, 3:
         notes().note_position(attrs.evolve(POSITION, timeline=timeline))
-    assert synced == [2, 3]
+    assert synced == [1, 2, 3]
 
 
 @pytest.mark.parametrize(("origins", "found"), [((200, 300), RESTORE), ((300,), None)])

@@ -153,3 +153,18 @@ def test_a_folder_that_cannot_prove_that_the_last_object_is_its_own_fetches_the_
     story.first.start()
     story.wait_paying(story.first)
     assert len(world.timelines()) == 1
+
+
+def test_two_standbys_with_an_overdue_expiry_do_not_claim_from_each_other_forever(story):
+    world = story.world
+    story.first.node.pay(Payment(-1, -1, hold_s=20))
+    world.pass_time(0.5)
+    readers = [story.start_and_wait("none") for _ in range(2)]
+    story.first.kill()
+    world.pass_time(25)
+    for _ in range(40):
+        for reader in readers:
+            story.call(reader, "read")
+        world.pass_time(0.2)
+    assert len(world.claims) == 1
+    assert not any(world.holds_of(reader.folder.bank) for reader in readers)

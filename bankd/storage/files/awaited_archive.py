@@ -9,8 +9,8 @@ empty file `SHIPPER-<hash>.left`, so that a job with an outdated `backup=` canno
 The marker's content says whether the folder may be thrown away with its unshipped writes. A start of the node is
 *clean* if no client has been told of a write that the archive lacks. The node writes the number of its start into the
 marker once that is so. A start with `backup_wait=False` or of an older release leaves the marker alone. But every start
-is counted, so the next one finds a number that is too old. A number need not be synced, because an old one errs on the
-safe side, too.
+is counted, so the next one finds a number that is too old. A number is synced, because without it an instance needs a
+person after a power loss.
 """
 
 import os
@@ -152,21 +152,21 @@ def read_clean_start(lock_path: Path) -> int:
 
 def write_clean_start(lock_path: Path, start: int) -> None:
     """Record a clean start, if the archive has its marker."""
-    with suppress(OSError):
-        _overwrite(lock_path, start, must_sync=False)
+    if read_clean_start(lock_path) != start:
+        with suppress(OSError):
+            _overwrite(lock_path, start)
 
 
 def erase_clean_start(lock_path: Path) -> None:
     """Record durably that the present start is no longer clean. Raises OSError."""
     with suppress(FileNotFoundError):
-        _overwrite(lock_path, 0, must_sync=True)
+        _overwrite(lock_path, 0)
 
 
-def _overwrite(lock_path: Path, start: int, *, must_sync: bool) -> None:
+def _overwrite(lock_path: Path, start: int) -> None:
     path = lock_path.with_suffix(_SUFFIX)
     if path.is_symlink():
         raise FileExistsError(f"{path} is a link")
     with open(path, "r+b", buffering=0) as file:
         os.write(file.fileno(), b"%0*d\n" % (DIGITS, start))
-        if must_sync:
-            sync_file(file.fileno())
+        sync_file(file.fileno())

@@ -37,14 +37,22 @@ from typing import Final, NamedTuple, Protocol
 
 import attrs
 
-from bankd.base.text.shell import shell_word
 from bankd.core.ledger.queries import ChangePosition, ChangesPage, ListChanges, ReadLog
 from bankd.core.replica import refusals
 from bankd.core.replica.effects import ReadDone, Result
-from bankd.errors import ArchiveForked, BackupBehind, BankReplaced, Code, NoBackup, Refusal
+from bankd.errors import ArchiveForked, BackupBehind, BankReplaced, Code, Refusal
+from bankd.server.node.replica_driver.backup_refusals import (
+    MODE,
+    TWO_ARCHIVES,
+    for_write,
+    missing_shipper,
+    not_written,
+    other_shipper,
+    outcome_unknown,
+)
 from bankd.server.node.replica_driver.calls import PendingCall
 from bankd.types import LogIndex, Stale
-from bankd.values.backup_tickets import BACKUP_CAUSE_KEY, LEASE_S, BackupTicket, ConfirmBackup, Standing
+from bankd.values.backup_tickets import LEASE_S, BackupTicket, ConfirmBackup, Standing
 from bankd.values.copies import evolve
 from bankd.wire.reads import Read
 from bankd.wire.requests import Request, Write
@@ -63,16 +71,6 @@ TICK_S_MAX: Final = 0.25  # After a longer pause, the process was suspended, and
 TICKETS_MAX: Final = 1000  # The oldest ones are forgotten. A later ticket covers their writes.
 
 _UNCONFIRMED: Final = -1
-_MODE: Final = "this bank answers only with what its backup has"
-_READ_ANYWAY: Final = "; to read anyway, use read=Stale() or --read stale"
-_TWO_ARCHIVES: Final = Refusal(
-    Code.UNAVAILABLE,
-    BackupBehind.reason,
-    "two shippers write to different archives that both have the name in cluster.backed_up, as on two endpoints or "
-    "machines, so it is not known which one a restore would read (stop the shipper of the second copy, and give that "
-    "archive another name)",
-    retryable=True,
-)
 
 
 class _Ticket(NamedTuple):
@@ -259,7 +257,7 @@ class BackupGate:
             return refusal or (self._behind() if self._is_overdue and not self._covers(self._lease) else None)
         if refusal is None and (self._is_overdue or not (self.is_confirmed or self.follows)):
             refusal = self._behind()
-        return refusal and _not_written(_for_write(refusal))
+        return refusal and not_written(for_write(refusal))
 
     @property
     def _is_overdue(self) -> bool:
@@ -282,7 +280,7 @@ class BackupGate:
         elif is_read:
             self.park(call)
         else:  # The write was proposed just before this node lost the archive.
-            self._answer(call, _outcome_unknown(refusals.standby()))
+            self._answer(call, outcome_unknown(refusals.standby()))
         return True
 
     def holds_stale_changes(self, call: PendingCall, result: Result) -> bool:
@@ -357,12 +355,12 @@ class BackupGate:
 
     def _two_archives(self) -> Refusal | None:
         """Return why WaitForBackup can trust no shipper, or None. A spare shipper must not halt a bank that waits."""
-        return _TWO_ARCHIVES if not self.is_on and self._now_s() < self._two_archives_s + NO_SHIPPER_S else None
+        return TWO_ARCHIVES if not self.is_on and self._now_s() < self._two_archives_s + NO_SHIPPER_S else None
 
     def note_other_shipper(self) -> Refusal | None:
         """Note the call of a shipper of another archive. Return the clients' refusal if there is no other shipper."""
         self._other_polled_s = self._now_s()
-        return _other_shipper(self.archive) if self._silent_s > NO_SHIPPER_S else None
+        return other_shipper(self.archive) if self._silent_s > NO_SHIPPER_S else None
 
     def _poll(self, call: PendingCall, request: ConfirmBackup) -> None:
         now_s = self._now_s()
@@ -422,7 +420,7 @@ class BackupGate:
 
     def _refuse_parked(self, is_due: Callable[[_Parked], bool], refusal: Refusal) -> None:
         for call in self._unpark(is_due):
-            self._answer(call, _not_written(_for_write(refusal)) if isinstance(call.request, Write) else refusal)
+            self._answer(call, not_written(for_write(refusal)) if isinstance(call.request, Write) else refusal)
 
     def _unpark(self, is_due: Callable[[_Parked], bool]) -> list[PendingCall]:
         parked, self._parked = self._parked, []
@@ -482,7 +480,7 @@ class BackupGate:
             if refusal is None:
                 self._answer(call, result)
             else:
-                self._answer(call, _outcome_unknown(refusal) if isinstance(call.request, Write) else refusal)
+                self._answer(call, outcome_unknown(refusal) if isinstance(call.request, Write) else refusal)
 
     # Errors
 
@@ -493,7 +491,7 @@ class BackupGate:
     def _no_shipper(self) -> Refusal:
         archive = self.archive if self._shows_problems else None
         has_other_shipper = self._now_s() < self._other_polled_s + STANDBY_AFTER_S
-        return _other_shipper(archive) if has_other_shipper else _missing_shipper(archive)
+        return other_shipper(archive) if has_other_shipper else missing_shipper(archive)
 
     def _behind(self) -> Refusal:
         """Return the refusal for a call whose confirmation is late. It is final if the shipper reports another bank."""
@@ -510,7 +508,7 @@ class BackupGate:
         elif self.is_on and not self._has_been_polled:  # A call with a short timeout must learn the cause, too.
             return attrs.evolve(self._no_shipper(), retryable=True)
         elif self.is_on:
-            message = f"{_MODE}, and the backup is behind: {self._problem(report)}"
+            message = f"{MODE}, and the backup is behind: {self._problem(report)}"
         else:
             message = self._problem(report)
         return Refusal(Code.UNAVAILABLE, BackupBehind.reason, message, retryable=True)
@@ -519,48 +517,3 @@ class BackupGate:
         if self._shows_problems and report.problem:
             return report.problem
         return f"the shipper reports {report.reason or 'no progress'} (see its log, and `bankctl backup list`)"
-
-
-def _run_shipper(archive: str | None) -> str:
-    command = f"bankctl --data FOLDER backup run {shell_word(archive) if archive else 'ARCHIVE'}"
-    return f"run `{command}` beside it, without --data if it is a server"
-
-
-def _missing_shipper(archive: str | None) -> Refusal:
-    message = (
-        f"{_MODE}, and no process ships it to its archive (if this is the real bank, open it with backup=, or "
-        f"{_run_shipper(archive)}; if it is a copy, or you accept that a lost disk loses acknowledged writes, pass "
-        f"backup_wait=False or --no-backup-wait{_READ_ANYWAY})"
-    )
-    return Refusal(Code.UNAVAILABLE, NoBackup.reason, message)
-
-
-def _other_shipper(archive: str | None) -> Refusal:
-    awaited = archive or "the archive that it was last opened with, or restored from"
-    message = (
-        f"{_MODE}, and only a shipper of another archive is running (the bank waits for {awaited}, so "
-        f"{_run_shipper(archive)}; to wait for the other archive instead, stop the bank, run "
-        "`bankctl --data FOLDER backup keep ARCHIVE` with that one, correct cluster.backed_up if it is set, and start "
-        "the bank again)"
-    )
-    return Refusal(Code.UNAVAILABLE, NoBackup.reason, message)
-
-
-def _for_write(refusal: Refusal) -> Refusal:
-    return attrs.evolve(refusal, message=refusal.message.replace(_READ_ANYWAY, ""))
-
-
-def _cause(refusal: Refusal) -> str:
-    return f"{refusal.reason}: {refusal.message.removeprefix(f'{refusal.reason}: ')}"
-
-
-def _not_written(refusal: Refusal) -> Refusal:
-    message = f"{refusal.message}; this attempt wrote nothing, but an earlier one with the same id may have"
-    return attrs.evolve(refusal, message=message, metadata={BACKUP_CAUSE_KEY: _cause(refusal)})
-
-
-def _outcome_unknown(refusal: Refusal) -> Refusal:
-    """Return the answer to a write that is in this bank's log, and may or may not reach the archive."""
-    unknown = refusals.outcome_unknown(None)
-    cause = _cause(_for_write(refusal))
-    return attrs.evolve(unknown, message=f"{unknown.message}; {cause}", metadata={BACKUP_CAUSE_KEY: cause})
