@@ -192,7 +192,8 @@ def test_a_node_that_does_not_start_says_what_is_on_the_page(cell, tmp_path):
 def test_the_page_knows_every_reason_for_which_a_node_ends():
     cells = first_cells("A node does not start")
     assert [cell for cell in cells if '"' in cell] == list(REFUSALS)
-    ends = {kind.reason for kind in vars(errors).values() if isinstance(kind, type) and issubclass(kind, NodeError)}
+    kinds = [kind for kind in vars(errors).values() if isinstance(kind, type) and issubclass(kind, NodeError)]
+    ends = {kind.reason for kind in kinds if not issubclass(kind, errors.BankError)}  # Those end only a call.
     ends |= {OpenFilesLimited.reason, SystemRefused.reason, "INTERNAL"}
     ends -= {
         NodeError.reason,
