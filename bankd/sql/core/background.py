@@ -7,13 +7,16 @@ from typing import Final
 
 import anyio
 
-from bankd.errors import BankError
+from bankd.errors import BankError, BankReplaced
 from bankd.sql.core.database import Database, Misconfigured
 
 log: Final = logging.getLogger("bankd.sql")
 
 RETRY_S_MIN: Final = 0.5
 RETRY_S_MAX: Final = 10.0  # the longest time that work stays undone after an outage has ended
+DRAIN_S: Final = (
+    60.0  # After a deploy, the old instance may run for so long. That it is replaced is no error till then.
+)
 
 
 async def repeat[S](
@@ -24,6 +27,7 @@ async def repeat[S](
     A blocking caller passes `stop`. An async caller passes None, and cancels the task.
     """
     retry_s = 0.0  # the current backoff; 0 if the last step has succeeded
+    waited_s = 0.0  # the sum of the backoffs since then
     while stop is None or not stop.is_set():
         try:
             wait_s = await step()
@@ -32,12 +36,15 @@ async def repeat[S](
                 raise
             needs_traceback = not retry_s and not isinstance(error, BankError)
             wait_s = retry_s = min(max(2 * retry_s, RETRY_S_MIN), RETRY_S_MAX)
-            log.error("the %s failed, and tries again in %g s: %s", name, wait_s, error, exc_info=needs_traceback)
+            is_draining = isinstance(error, BankError) and error.reason == BankReplaced.reason and waited_s < DRAIN_S
+            say = log.warning if is_draining else log.error
+            say("the %s failed, and tries again in %g s: %s", name, wait_s, error, exc_info=needs_traceback)
+            waited_s += wait_s
             database.recover()
         else:
             if retry_s:
                 log.warning("the %s works again", name)
-            retry_s = 0.0
+            retry_s = waited_s = 0.0
         if stop is None:
             await anyio.sleep(wait_s)
         else:

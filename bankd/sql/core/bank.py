@@ -2,7 +2,7 @@
 
 The outbox and the mirror reach the bank only through `Bank`, so their logic is written once, as coroutines.
 
-`Bank` calls only the clients' public methods, so that a wrapper, a subclass or a mock of a client sees every call.
+`Bank` reads and pays only by the clients' public methods, so that a wrapper, a subclass or a mock sees those calls.
 """
 
 from collections.abc import Sequence
@@ -22,6 +22,7 @@ from bankd.client import (
     TransfersPage,
 )
 from bankd.client.toolkit.lookups import Sources, as_source
+from bankd.client.toolkit.reads import is_standby
 from bankd.errors import BankError, Code, HoldNotFound, Refusal, TransferNotFound
 from bankd.sql.core.database import BATCH_ROWS
 from bankd.types import LINEARIZABLE, Currency
@@ -36,6 +37,9 @@ class Bank:
     async def get_transaction(self, tx_id: str) -> Transaction | None:
         """Return what the bank has under an id. The read is linearizable, whatever the client's read mode is."""
         return cast("Transaction | None", await _result(self.client.get_transaction(tx_id)))
+
+    async def is_standby(self) -> bool:
+        return await is_standby(self.client)
 
     async def get_transfer_status(self, tx_id: str) -> Transfer | None:
         return cast("Transfer | None", await _result(self.client.get_transfer_status(tx_id)))

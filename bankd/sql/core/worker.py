@@ -14,7 +14,8 @@ import attrs
 
 from bankd.errors import TRY_LATER, BankError, Code
 from bankd.sql.core import requests
-from bankd.sql.core.background import is_permanent, log
+from bankd.sql.core.background import RETRY_S_MAX, is_permanent, log
+from bankd.sql.core.bank import Bank
 from bankd.sql.core.checking import findings, scan_bank
 from bankd.sql.core.database import BATCH_ROWS
 from bankd.sql.core.entries import Entry, State
@@ -31,6 +32,10 @@ CHECK_INTERVAL_S: Final = 60.0
 FETCH_NS: Final = 60 * 10**9
 ROUNDS_MAX: Final = 10  # of one `flush`; handlers or other processes may add entries forever
 WATCH_S: Final = 30.0  # The watchdog's interval. A task that is still running after a whole interval is logged.
+
+# A standby's first new write takes the bank from the instance that has the traffic. So its `run` leaves an entry to
+# that instance until nobody has finished any entry for so many steps.
+STANDBY_STEPS: Final = 10
 
 # Each transaction of `run` begins with this statement, which sets timeouts for that transaction only. An entry whose
 # row is locked then fails quickly, and the worker tries the next. PostgreSQL gets a lock timeout of 1 s, and a
@@ -157,6 +162,35 @@ class _Work:
 
 
 @attrs.define(eq=False)
+class _Deference:
+    """Tells the worker of a standby which entries no other instance is going to send."""
+
+    _steps: dict[str, int] = attrs.field(factory=dict)  # for how many steps each entry has waited
+    _waiting: set[str] = attrs.field(factory=set)  # in this step
+    _first_step: int = 0
+
+    def is_abandoned(self, entry: Entry) -> bool:
+        self._waiting.add(entry.tx_id)
+        return self._steps.get(entry.tx_id, 0) >= STANDBY_STEPS
+
+    async def end_step(self, bank: Bank) -> None:
+        """Count a step, if a fresh read shows that the other instance could have paid. Raises BankError.
+
+        If the owner has closed, that read also takes the bank over.
+        """
+        steps, waiting, first_step = self._steps, self._waiting, self._first_step
+        self._steps, self._waiting, self._first_step = {}, set(), 0
+        if not waiting:
+            return
+        self._first_step = -int(RETRY_S_MAX / POLL_S)  # If the read fails, the other worker will back off, too.
+        await bank.get_transaction(min(waiting))
+        self._first_step = 0
+        if not waiting.issuperset(steps):
+            steps = {}
+        self._steps = {tx_id: steps.get(tx_id, first_step) + 1 for tx_id in waiting}
+
+
+@attrs.define(eq=False)
 class Worker[S]:
     """The state of one `run`. Pauses are kept in memory, so a deploy with a fixed handler retries at once.
 
@@ -168,6 +202,7 @@ class Worker[S]:
     _is_stopped: Callable[[], bool]
     _pauses: dict[str, _Pause] = attrs.field(factory=dict)
     _suspects: Suspects = attrs.field(factory=Suspects)
+    _deference: _Deference | None = None  # while the bank is a standby
     _has_started: bool = False
     _check_at_s: float = 0.0  # when the next check is due, by the monotonic clock
     _work: _Work = _Work(0, "starting")
@@ -211,9 +246,12 @@ class Worker[S]:
             if not await self._suspects.read_attempts(sender):
                 return CONFIRM_S
             self._has_started = True
+        self._deference = (self._deference or _Deference()) if await sender.bank.is_standby() else None
         unfinished = await flush(sender, self._is_due, on_failure)
         while self._suspects.end_pass():
             unfinished = await flush(sender, self._is_due, on_failure)
+        if self._deference is not None:
+            await self._deference.end_step(sender.bank)
         self._pauses = {tx_id: pause for tx_id, pause in self._pauses.items() if tx_id in unfinished}
         if time.monotonic() < self._check_at_s or self._is_stopped():
             return POLL_S
@@ -233,9 +271,12 @@ class Worker[S]:
     def _is_due(self, entry: Entry) -> bool:
         """Return whether to try an entry now. `flush` asks just before it tries, so this also tells the watchdog."""
         self._note_work(f"finishing {entry.tx_id}")
-        is_new = 0 <= time.time_ns() - entry.added_ns < HEAD_START_NS
+        if 0 <= time.time_ns() - entry.added_ns < HEAD_START_NS:
+            return False
+        if self._deference is not None and not self._deference.is_abandoned(entry):
+            return False
         is_paused = entry.tx_id in self._pauses and time.monotonic() < self._pauses[entry.tx_id].ends_s
-        return not (is_new or is_paused or self._is_stopped())
+        return not (is_paused or self._is_stopped())
 
     def _pause(self, entry: Entry) -> None:
         last = self._pauses.get(entry.tx_id)

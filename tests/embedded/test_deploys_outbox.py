@@ -1,0 +1,110 @@
+"""The background worker of an outbox in an instance that does not own the archive."""
+
+import logging
+from unittest.mock import Mock
+
+import pytest
+import sqlalchemy as sa
+from sqlalchemy.orm import sessionmaker
+
+from bankd import legs
+from bankd.client.toolkit.blocking import run_blocking
+from bankd.errors import BankError, BankReplaced, Code, Refusal
+from bankd.sql.core import background, worker
+from bankd.sql.core.entries import Entry
+from bankd.sql.sqlalchemy import Outbox, add_tables
+from tests.embedded.deploys import instances as instances
+from tests.embedded.deploys import kind as kind
+from tests.embedded.deploys import paid_ids
+from tests.shipper.harness import pay
+
+long = pytest.mark.faults
+
+
+class Steps:
+    """Stands in for the event that stops `run`. It calls `between` with the number of each step that has ended."""
+
+    def __init__(self, count, between=lambda number: None):
+        self._count, self._between, self._number = count, between, 0
+
+    def is_set(self):
+        return self._number >= self._count
+
+    def wait(self, _seconds):
+        self._number += 1
+        self._between(self._number)
+
+
+@pytest.fixture
+def sessions(tmp_path, monkeypatch):
+    monkeypatch.setattr(worker, "HEAD_START_NS", 0)
+    engine, metadata = sa.create_engine(f"sqlite:///{tmp_path}/shop.db"), sa.MetaData()
+    add_tables(metadata)
+    metadata.create_all(engine)
+    yield sessionmaker(engine)
+    engine.dispose()
+
+
+def outbox_with(bank, sessions, *tx_ids):
+    outbox = Outbox(bank, sessions, name="shop")
+    with sessions.begin() as session:
+        for tx_id in tx_ids:
+            outbox.add(session, [legs.transfer("ann", "bob", 1)], tx_id=tx_id)
+    return outbox
+
+
+@long
+@pytest.mark.parametrize("kind", ["blocking", "blocking shared"])
+def test_worker_of_a_standby_leaves_a_backlog_to_the_owner(instances, sessions):
+    old, new = instances.start_first(), instances.start("new")
+    orders = [f"order {number}" for number in range(3)]
+    of_owner = outbox_with(old, sessions, *orders)
+    period = worker.STANDBY_STEPS - 1
+
+    def send_slowly(number):
+        if not number % period:
+            of_owner.send(orders[number // period - 1])
+
+    outbox_with(new, sessions).run(stop=Steps(len(orders) * period, send_slowly))
+    pay(old, "last")  # This fails if the standby has paid.
+    assert paid_ids(old) == ["first", *orders, "last"]
+
+
+@long
+@pytest.mark.parametrize(("ending", "steps"), [("close", 2), ("kill", worker.STANDBY_STEPS + 1)])
+def test_worker_of_a_standby_sends_an_entry_that_nobody_else_does(instances, sessions, ending, steps):
+    outbox_with(instances.start_first(), sessions, "order")
+    getattr(instances, ending)("old")
+    outbox_with(new := instances.start("new"), sessions).run(stop=Steps(steps))
+    assert paid_ids(new) == ["first", "order"]
+
+
+def test_steps_count_only_after_the_owner_has_had_time_to_recover_from_an_outage():
+    class Bank:
+        is_down = False
+
+        async def get_transaction(self, _tx_id):
+            if self.is_down:
+                raise BankError(Refusal(Code.UNAVAILABLE, "BACKUP_BEHIND", "the store is down"))
+
+    deference, bank, entry = worker._Deference(), Bank(), Mock(Entry, tx_id="order")
+
+    def step():
+        is_abandoned = deference.is_abandoned(entry)
+        run_blocking(deference.end_step(bank))
+        return is_abandoned
+
+    assert not any(step() for _ in range(9))
+    bank.is_down = True
+    with pytest.raises(BankError):
+        step()
+    bank.is_down = False
+    assert [step() for _ in range(21)] == [False] * 20 + [True]
+
+
+def test_being_replaced_is_logged_as_an_error_only_after_a_minute(caplog):
+    async def step():
+        raise BankError(Refusal(Code.UNAVAILABLE, BankReplaced.reason, "replaced"))
+
+    run_blocking(background.repeat("outbox", step, Mock(), Steps(11)))
+    assert [record.levelno for record in caplog.records] == [logging.WARNING] * 10 + [logging.ERROR]
