@@ -107,10 +107,13 @@ class Standby:
         node, call = self._node, resumed.call
         if isinstance(call.request, Write) and isinstance(result, ReadDone):
             assert isinstance(result.answer, DryRunDone), "a standby only tries a write"
-            if result.answer.is_write:
+            if not result.answer.is_write:
+                result = _outcome_of(result.answer)
+            elif node.replica.no_room is not None:  # A claim would only stall the owner.
+                result = node.replica.no_room
+            else:
                 node.backup_gate.park(call, is_new_write=True)
                 return
-            result = _outcome_of(result.answer)
         if resumed.is_checked and node.backup_gate.follows:
             node.answer(call, result)
         else:
