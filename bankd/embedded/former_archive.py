@@ -189,8 +189,8 @@ def _require_no_other_owner(comparison: ArchiveComparison, notes: FolderNotes) -
     """Raise BankReplaced while another instance owns the archive. It may pay at any time, even if it has not yet."""
     now_ns, tenure = time.time_ns(), notes.tenure()
     for head in comparison.heads:
-        holder = holder_of(head.owner, is_closed=head.is_closed, seen_ns=head.end.seen_ns, now_ns=now_ns, own=tenure)
-        if head.owner is not None and holder is not Holder.NOBODY:
+        holder = holder_of(head.owner, head.end, is_closed=head.is_closed, now_ns=now_ns, own=tenure)
+        if head.owner is not None and holder not in (Holder.NOBODY, Holder.SILENT):
             raise BankReplaced(
                 f"the instance on {head.owner.name} owns {comparison.archive}, and would go on paying if "
                 f"{notes.site.folder} changed to another archive (stop that instance, or correct backup=)"

@@ -25,16 +25,19 @@ from bankd.shipper.ownership import (
     RENEW_S,
     SETTLING_S,
     Holder,
+    Watch,
     denial_of_claim,
     holder_of,
     must_claim,
     new_owner,
+    require_right_clock,
 )
 from bankd.shipper.shipment import is_base_stored
 from bankd.shipper.source import NO_ENTRIES, Clocks, LogSource
 from bankd.storage.archive import objects
 from bankd.storage.archive.catalog import Catalog
 from bankd.storage.archive.objects import Current, LogSummary, ObjectMissing, Owner
+from bankd.storage.archive.probe import read_clock
 from bankd.storage.archive.timelines import Timeline
 from bankd.storage.archive.together import together
 from bankd.storage.replica.jobs import Work, io_step
@@ -82,6 +85,7 @@ class Follower:
     _look_at_s: float = -inf
     _check_at_s: float = -inf
     _denied_until_s: float = -inf
+    _watch: Watch = attrs.Factory(Watch)
 
     def follow(self, *, is_asked: bool) -> Work[Step]:
         """Do one round. `is_asked` says that a ticket waits. Raises as the `Catalog` and the `LogSource` do."""
@@ -99,6 +103,7 @@ class Follower:
         if not page.instance:
             return Step.LEFT
         fetched, is_at_end = yield from self._fetch()
+        self._watch.note_look(self._clocks.monotonic_s())
         if not fetched and not must_check:
             return Step.CHECKED if self._is_at_position(page) and self.position.base else Step.LEFT
         # No name after the newest base is free while that base exists. An older base may have arrived after a prune.
@@ -219,8 +224,9 @@ class Follower:
             return Step.OWNS
         sign = current if current is not None and current.end.index == last.end.index else None
         is_closed = sign is not None and sign.is_closed
-        seen_ns = max(last.end.seen_ns, 0 if sign is None else sign.end.seen_ns)
-        holder = holder_of(owner, is_closed=is_closed, seen_ns=seen_ns, now_ns=now_ns, own=tenure)
+        end = attrs.evolve(last.end, seen_ns=max(last.end.seen_ns, 0 if sign is None else sign.end.seen_ns))
+        is_gone = self._watch.is_gone((end.index, end.seen_ns))
+        holder = holder_of(owner, end, is_closed=is_closed or is_gone, now_ns=now_ns, own=tenure)
         if holder is Holder.PAYER and tenure.has_paid:
             return Step.LEFT  # It is replaced.
         standing = Standing(page.standing)
@@ -242,12 +248,14 @@ class Follower:
             page.instance, self._notes.site, now_ns, after=owner, is_taken=is_taken, wants_to_pay=wants_to_pay
         )
         has_lease = owner is not None and not (sign is not None and sign.has_no_lease)
+        may_race = not is_optional and not tenure.has_paid  # One that has paid leaves the bank to a busy owner.
         try:
+            if standing is Standing.EXPIRES and holder is not Holder.NOBODY:
+                asked_ns = self._clocks.wall_ns()
+                require_right_clock(asked_ns, (yield from read_clock(self._catalog)), self._notes.site)
             if not has_lease:  # Otherwise the owner has tested the store, and this shipper does so during the grace.
                 yield from self._joiner.probe_once()
-            yield from self._claim(
-                attrs.evolve(successor, has_paid=goes_on), has_lease=has_lease, may_race=not is_optional
-            )
+            yield from self._claim(attrs.evolve(successor, has_paid=goes_on), has_lease=has_lease, may_race=may_race)
         except ArchiveUnusable as error:
             if not last.base:
                 raise

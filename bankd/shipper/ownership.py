@@ -9,62 +9,94 @@ The owner answers reads for LEASE_S after it has last found that name free. So i
 until GRACE_S after the claim, unless the owner has closed. That needs clocks that run at about the same rate, and of
 which one goes on while a process is frozen.
 
-Safety needs no more than this. The rules below only keep instances from taking the bank from each other in turn. They
-compare the wall clocks of two machines, so a wrong clock can delay a takeover, or cause one that is not needed.
+Safety needs no more than this. The rules below send the bank to the instance that gets the writes, and keep instances
+from taking it from each other in turn. `holder_of` compares the wall clocks of two machines, so a wrong clock can delay
+a write's takeover, or hasten it. Reads must not disturb an owner whatever the clocks say, so they rely on `Watch`.
 
-| the owner (`Holder`) | a standby claims for a read | for an overdue expiry | for a new write                |
-|----------------------|-----------------------------|-----------------------|--------------------------------|
-| NOBODY               | yes                         | yes                   | yes                            |
-| READER               | no                          | yes                   | yes                            |
-| ARRIVING             | no                          | later                 | later                          |
-| PAYER                | no                          | yes                   | yes, but see `denial_of_claim` |
+| the owner (`Holder`) | a standby claims for a read | for an overdue expiry      | for a new write                |
+|----------------------|-----------------------------|----------------------------|--------------------------------|
+| NOBODY               | yes                         | yes                        | yes                            |
+| SILENT, READER       | no                          | unless its clock is ahead  | yes                            |
+| ARRIVING             | no                          | later                      | later                          |
+| PAYER                | no                          | unless its clock is ahead  | yes, but see `denial_of_claim` |
 
-An instance that has paid, and finds that another one is the PAYER, is *replaced* for as long as that stays so.
+An instance that has paid, and finds that another one is the PAYER, is *replaced* for as long as that stays so. A payer
+that gets no more writes becomes a READER, so the bank follows traffic that is switched back.
 """
 
 from enum import Enum, auto
+from math import inf
 from typing import Final
 
+import attrs
 from fastcrc.crc32 import iscsi as crc32c
 
 from bankd.base.text.times import rfc3339
-from bankd.errors import BankReplaced
+from bankd.errors import ArchiveUnusable, BankReplaced
 from bankd.shipper.notes import Tenure
-from bankd.storage.archive.objects import OWNER_NAME_BYTES_MAX, Former, Owner, Site
+from bankd.storage.archive.objects import OWNER_NAME_BYTES_MAX, Former, Owner, Point, Site
 from bankd.values.backup_tickets import LEASE_S, Standing
 
 GRACE_S: Final = 1.2 * LEASE_S
 RENEW_S: Final = 30.0  # between two writes of CURRENT, which show that the owner runs
 SILENT_S: Final = 65.0  # An owner without a sign for so long counts as gone.
-# A deploy is most likely to fail soon. So for PROBATION_S after a takeover, these two times are shorter.
-PROBATION_S: Final = 300.0
+QUIET_S: Final = 10.0  # A payer without a write for so long is a READER.
+# A platform lets the old instance finish its work for about this long, which must not get it the bank back. So the new
+# one stays the PAYER meanwhile, even without writes. In case it dies, RENEW_S and SILENT_S are shorter.
+PROBATION_S: Final = 30.0
 PROBATION_RENEW_S: Final = 3.0
 PROBATION_SILENT_S: Final = 10.0
 ARRIVING_S: Final = 10.0  # how long an instance that has claimed for a write gets to store it
 SETTLING_S: Final = 3.0  # how long any new owner gets to record an overdue expiry
 TURNS_S: Final = 60.0  # Two instances may take the bank from each other twice in this time.
-FORMERS: Final = 2
+CONTEST_S: Final = 300.0  # After FORMERS turns within this time, TURNS_S takes the place of QUIET_S.
+FORMERS: Final = 3
+BLIND_S: Final = 5.0  # A standby that has not seen the archive for so long may share an outage with the owner.
+AHEAD_S: Final = 5.0  # how far a standby's clock may be ahead of the store's, for it to judge that a hold is due
 
 _NS: Final = 10**9
 
 
 class Holder(Enum):
-    NOBODY = auto()  # The owner has closed, is gone, or was an earlier start in the same folder.
-    READER = auto()  # It runs, and has not paid.
+    NOBODY = auto()  # The owner has closed, was seen to be gone (`Watch`), or was an earlier start in the same folder.
+    SILENT = auto()  # Its last sign is old, by this machine's clock.
+    READER = auto()  # It runs, and has not paid, or not lately.
     ARRIVING = auto()  # It has just claimed for a write.
-    PAYER = auto()  # It runs, and has paid.
+    PAYER = auto()  # It runs, and pays.
 
 
-def holder_of(owner: Owner | None, *, is_closed: bool, seen_ns: int, now_ns: int, own: Tenure) -> Holder:
-    """Classify the owner of a timeline. `seen_ns` is the time of its last log object or CURRENT."""
+@attrs.define(eq=False)
+class Watch:
+    """Measures by one monotonic clock how long an owner has given no sign, although the store has worked."""
+
+    _sign: object = None
+    _since_s: float = inf
+    _looked_s: float = -inf
+
+    def note_look(self, now_s: float) -> None:
+        """Note that the store has answered."""
+        if now_s > self._looked_s + BLIND_S:
+            self._since_s = now_s
+        self._looked_s = now_s
+
+    def is_gone(self, sign: object) -> bool:
+        """Take the owner's newest sign, as of the last look, and return whether it has stayed the same for too long."""
+        if sign != self._sign:
+            self._sign, self._since_s = sign, self._looked_s
+        return self._looked_s - self._since_s > SILENT_S
+
+
+def holder_of(owner: Owner | None, end: Point, *, is_closed: bool, now_ns: int, own: Tenure) -> Holder:
+    """Classify the owner of a timeline, whose `end` is that of its last log object or CURRENT."""
     if owner is None or is_closed or owner.id == own.id:
         return Holder.NOBODY
-    seen_ns = max(seen_ns, owner.since_ns)
+    seen_ns, paid_ns = max(end.seen_ns, owner.since_ns), max(end.write_seen_ns, owner.since_ns)
     silent_s_max = PROBATION_SILENT_S if _is_on_probation(owner, seen_ns + int(PROBATION_SILENT_S * _NS)) else SILENT_S
     if now_ns - seen_ns > silent_s_max * _NS:
-        return Holder.NOBODY
+        return Holder.SILENT
     if owner.has_paid:
-        return Holder.PAYER
+        is_quiet = now_ns - paid_ns > (TURNS_S if _is_contested(owner) else QUIET_S) * _NS
+        return Holder.READER if is_quiet and not _is_on_probation(owner, now_ns) else Holder.PAYER
     return Holder.ARRIVING if owner.wants_to_pay and now_ns - owner.since_ns < ARRIVING_S * _NS else Holder.READER
 
 
@@ -75,6 +107,14 @@ def renewal_s(owner: Owner | None, now_ns: int) -> float:
 
 def _is_on_probation(owner: Owner, time_ns: int) -> bool:
     return bool(owner.formers) and time_ns - owner.formers[-1].until_ns < PROBATION_S * _NS
+
+
+def _is_contested(owner: Owner) -> bool:
+    """Return whether the owner has lost the bank and taken it back, after an earlier turn."""
+    formers = owner.formers
+    if len(formers) < FORMERS or formers[-1].until_ns - formers[0].until_ns >= CONTEST_S * _NS:
+        return False
+    return any(former.name_crc == _crc_of(owner.name) for former in formers)
 
 
 def must_claim(standing: Standing, holder: Holder) -> bool:
@@ -106,8 +146,8 @@ def denial_of_claim(payer: Owner, site: Site, now_ns: int) -> BankReplaced | Non
     A platform may restart each instance that fails because it was replaced. The new start knows nothing of that, but
     has the same host and folder.
     """
-    recent = [former.name_crc for former in payer.formers if now_ns - former.until_ns < TURNS_S * _NS]
-    if len(recent) < FORMERS or _crc_of(_name_of(site)) not in recent:
+    recent = [former.name_crc for former in payer.formers[-2:] if now_ns - former.until_ns < TURNS_S * _NS]
+    if len(recent) < 2 or _crc_of(_name_of(site)) not in recent:
         return None
     return BankReplaced(
         f"two instances get writes, and have taken the bank from each other: {_described(payer)} keeps it, and this "
@@ -119,8 +159,17 @@ def replaced_by(payer: Owner, site: Site) -> BankReplaced:
     """Return the error for the calls of an instance that is replaced."""
     return BankReplaced(
         f"{_described(payer)} has taken the bank over from this one on {site} (send the call there, a write with the "
-        "same id; this instance goes on by itself if that one ends)"
+        "same id; this instance goes on by itself if that one ends, or makes no more writes)"
     )
+
+
+def require_right_clock(now_ns: int, store_ns: int, site: Site) -> None:
+    """Raise ArchiveUnusable if a standby's clock is so far ahead that it would expire holds which are not due."""
+    if (ahead_s := (now_ns - store_ns) / _NS) > AHEAD_S:
+        raise ArchiveUnusable(
+            f"the clock of {site.host} is {ahead_s:.0f} s ahead of the store's, so this instance cannot tell which "
+            "holds of another one are due (set the clock that is wrong; to read anyway, use read=Stale())"
+        )
 
 
 def _described(owner: Owner) -> str:

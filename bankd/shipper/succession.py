@@ -56,7 +56,7 @@ def find_way(
     if head is None:
         return None
     tenure = notes.tenure()
-    holder = holder_of(head.owner, is_closed=head.is_closed, seen_ns=head.end.seen_ns, now_ns=now_ns, own=tenure)
+    holder = holder_of(head.owner, head.end, is_closed=head.is_closed, now_ns=now_ns, own=tenure)
     if head.owner is not None and holder is Holder.PAYER and tenure.has_paid:
         return Way(error=replaced_by(head.owner, notes.site), head_end=head.end)
     page = yield from io_step(partial(source.read_log, NO_ENTRIES))
@@ -75,8 +75,9 @@ def find_way(
     if page.applied_index > last.end.index and (yield from catalog.has(next_name)):
         return Way()  # The head has grown since it was read, and another shipper of this folder may be following it.
     # Without proof that it has the head's writes, a folder that went on from its own log would make a fork.
-    is_own_log = head.owner is not None and head.owner.id == tenure.id and comparison.row_of(head) is not Row.NO_STAMP
-    if holder is Holder.NOBODY and (is_own_log or comparison.relations[head.number] in HAD_STATE):
+    was_owner = head.owner is not None and head.owner.id == tenure.id and page.applied_index >= last.end.index
+    is_own_log = was_owner and comparison.row_of(head) is not Row.NO_STAMP
+    if holder in (Holder.NOBODY, Holder.SILENT) and (is_own_log or comparison.relations[head.number] in HAD_STATE):
         return None
     if not can_fetch or not (yield from _loses_nothing(catalog, notes, comparison, head)):
         return None
@@ -90,7 +91,9 @@ def _head_of_other(comparison: ArchiveComparison, notes: Notes) -> Timeline | No
     head = comparison.heads[0]
     if head.generation != comparison.generation or head.is_sealed or head.damages or head.start is None:
         return None
-    if not is_continuable(head) or (head.owner is not None and head.owner.id == comparison.instance):
+    # An instance that has outrun a busy owner with its claim lacks the objects before that claim.
+    is_own = head.owner is not None and head.owner.id == comparison.instance and comparison.now.index >= head.end.index
+    if is_own or not is_continuable(head):
         return None
     if _is_set_back_again(comparison, head):
         return None

@@ -49,9 +49,10 @@ class Instances:
         self.after_put = lambda name, object_name: None
         self._kind, self._monkeypatch, self._stack = kind, monkeypatch, stack
         self._running = {}
-        for method in (*WRITING, "get", "get_end", "listing"):
+        for method in (*WRITING, "get", "get_end", "listing", "stored_ns"):
             monkeypatch.setattr(FolderStore, method, self._faulty(method, getattr(FolderStore, method)))
         self.set_silence_s(10 * GIVE_UP_S)
+        self.set_quiet_s(10 * GIVE_UP_S)
 
     def _faulty(self, method, real):
         def request(store, *arguments, **options):
@@ -71,6 +72,11 @@ class Instances:
     def set_silence_s(self, seconds):
         """Set the time after which a silent owner counts as gone. With 0, a test need not wait for that."""
         for name in "SILENT_S", "PROBATION_SILENT_S", "ARRIVING_S":
+            self._monkeypatch.setattr(ownership, name, seconds)
+
+    def set_quiet_s(self, seconds):
+        """Set the time after which an owner without writes no longer keeps its predecessor out."""
+        for name in "QUIET_S", "PROBATION_S":
             self._monkeypatch.setattr(ownership, name, seconds)
 
     def start(self, name, **options):

@@ -5,6 +5,7 @@ import signal
 import subprocess
 import sys
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from datetime import timedelta
@@ -17,9 +18,11 @@ from sqlalchemy.orm import sessionmaker
 from bankd import Stale, TransferRequest, legs, open_bank
 from bankd.client.toolkit.reads import read_log
 from bankd.errors import ArchiveUnreachable, BankError, BankReplaced, OutcomeUnknown, Unavailable
+from bankd.server.node.replica_driver.backup_gate import BackupGate
 from bankd.shipper import bases, core, ownership
 from bankd.shipper.source import NO_ENTRIES
 from bankd.sql.sqlalchemy import Mirror, Outbox, add_tables
+from bankd.storage.archive.folder_store import FolderStore
 from bankd.types import BATCH_TRANSFERS_MAX, HoldState
 from tests.embedded.deploys import KINDS, files_of, for_each_kind, paid_ids, pay_when_possible
 from tests.embedded.deploys import instances as instances
@@ -27,7 +30,7 @@ from tests.embedded.deploys import kind as kind
 from tests.embedded.helpers import free_address
 from tests.markers import marked
 from tests.shipper.harness import REQUESTS, ends, pay
-from tests.waiting import GIVE_UP_S, SHORT_S, wait_until
+from tests.waiting import GIVE_UP_S, SHORT_S, wait_for_error, wait_until
 
 long = pytest.mark.faults
 
@@ -114,6 +117,35 @@ def test_read_never_shows_an_expired_hold_as_open(instances, ending, is_read_onl
     with suppress(*[Unavailable] * (is_read_only and bool(ending))):  # It cannot record the expiry.
         assert new.get_balance("ann").held == 0
         assert new.get_hold("held").state is HoldState.EXPIRED
+
+
+@long
+@pytest.mark.usefixtures("_without_renewals")
+def test_standby_whose_clock_is_ahead_neither_takes_the_bank_nor_expires_a_hold(instances, monkeypatch):
+    old = instances.start_first()
+    old.hold("ann", "bob", 5, tx_id="held", expires_in=timedelta(hours=1))
+    old.backup.wait()
+    before = ends(instances.archive)
+    instances.set_silence_s(0)
+    monkeypatch.setattr(ownership.Watch, "is_gone", lambda *_: False)
+    new = instances.start("new")
+    assert new.get_balance("ann").held == 5
+    # This is what an instance sees whose clock is two hours ahead.
+    monkeypatch.setattr(BackupGate, "_waits_for_expiry", lambda gate, *_: gate.follows)
+    monkeypatch.setattr(FolderStore, "stored_ns", lambda *_: time.time_ns() - 7200 * 10**9)
+    with pytest.raises(Unavailable, match=r"clock of .* is 7\d+ s ahead of the store's"):
+        new.get_balance("ann")
+    assert ends(instances.archive) == before
+
+
+@long
+@pytest.mark.usefixtures("_without_renewals")
+def test_standby_with_a_full_disk_leaves_the_bank_to_its_owner(instances):
+    instances.start_first().backup.wait()
+    before = ends(instances.archive)
+    new = instances.start("new", settings={"storage.min_free": "100000GiB"})
+    wait_for_error(BankError, "min_free", new.transfer, "ann", "bob", 1, tx_id="no room")
+    assert ends(instances.archive) == before
 
 
 @long
@@ -289,6 +321,18 @@ def test_woken_instance_shows_no_outdated_balance(instances, has_closed):
 
 
 # Two instances with traffic
+
+
+@long
+def test_bank_follows_traffic_that_is_switched_back_to_an_instance_which_has_kept_running(instances):
+    blue = instances.start_first("blue")
+    pay(green := instances.start("green"), "second")
+    with pytest.raises(BankReplaced):
+        pay(blue, "third")
+    instances.set_quiet_s(0)
+    pay_when_possible(blue, "third")
+    pay_when_possible(green, "fourth")
+    instances.assert_archive_has("first", "second", "third", "fourth")
 
 
 @long

@@ -3,6 +3,7 @@
 import json
 import re
 import subprocess
+import time
 import traceback
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -47,6 +48,7 @@ def test_only_one_of_simultaneous_puts_creates_an_object(archive, size_bytes):
 
 
 def test_both_stores_answer_alike(archive):
+    began_ns = time.time_ns()
     with closing(open_store(archive)) as store:
         assert (store.listing(""), store.get("a/1")) == ({}, None)
         for name, data in ("a/1", b""), ("a/2", b"old"), ("a/2", b"new"), ("a/3/x", b"x"), ("a/4", b"x"):
@@ -56,6 +58,7 @@ def test_both_stores_answer_alike(archive):
         assert [store.get("a/1", 9), store.get("a/2", 2), store.get("a/2", 9)] == [b"", b"ne", b"new"]
         assert [store.get_end(name, 2) for name in ("a/1", "a/2", "a/3/x", "a/4")] == [b"", b"ew", b"x", None]
         assert sorted(store.listing("a", after="1")) == ["2", "3"]
+        assert began_ns - 10**9 <= store.stored_ns("a/2") <= time.time_ns()
 
 
 def refusal(folder, archive):

@@ -6,7 +6,7 @@ Clients send writes, repeats and fresh reads to all instances. At every moment:
 - The answers of all instances are linearizable: each shows at least what any answer had shown before its call began.
 - A write that was refused never appears.
 
-When the faults have ended, each history checks one of the three `ENDINGS`, which say who goes on.
+When the faults have ended, each history checks one of the `ENDINGS`, which say who goes on.
 
 `python -m tests.shipper.test_turn_histories 0 5000` runs more seeds.
 """
@@ -42,6 +42,7 @@ TRAFFIC = {
     "writes": ["pay"],
 }
 ENDINGS = "check_survivor_pays", "check_one_of_two_gives_way", "check_reader_leaves_the_owner_alone"
+ENDINGS += ("check_bank_follows_traffic_back",)
 TAKEOVER_S_MAX = SILENT_S + ARRIVING_S + 2 * CALL_S
 
 
@@ -275,7 +276,7 @@ class History:
     def wait_paying(self, instance):
         self.send("writes", instance)
         has_paid = self.world.run_until(lambda: self.last_outcomes(instance) == ["ok"], TAKEOVER_S_MAX)
-        assert has_paid, f"the only instance answers {self.last_outcomes(instance)}"
+        assert has_paid, f"the instance with the writes answers {self.last_outcomes(instance)}"
 
     def check_survivor_pays(self):
         (survivor,) = self.keep(1)
@@ -297,6 +298,12 @@ class History:
         assert world.run_until(is_decided, 2 * ARRIVING_S), f"the instances answer {self.last_outcomes(*both)}"
         # An instance may have to claim again after a fetch. Once it has paid, it takes the bank from no payer.
         assert len(world.claims) - claims <= 4, f"the bank goes on changing hands: {world.claims[claims:]}"
+
+    def check_bank_follows_traffic_back(self):
+        blue, green = self.keep(2)
+        for idle, busy in (blue, green), (green, blue), (blue, green):
+            self.send("reads", idle)
+            self.wait_paying(busy)
 
     def check_reader_leaves_the_owner_alone(self):
         world, (owner,) = self.world, self.keep(1)

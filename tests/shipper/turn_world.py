@@ -290,6 +290,10 @@ class Connection:
 
 
 class TurnRoute(Route):
+    def stored_ns(self, name):
+        self._require_up()
+        return self.world.now_ns
+
     def _count_log_object(self, name, data, is_created):
         super()._count_log_object(name, data, is_created)
         world = self.world

@@ -74,6 +74,10 @@ class FolderStore:
             return file.read(bytes_max)
         return None
 
+    def stored_ns(self, name: str) -> int:
+        with self._translating_errors():
+            return (self.root / name).stat().st_mtime_ns
+
     def listing(self, folder: str, after: str = "", until: str = "") -> dict[str, bool]:
         """List a folder as `Store.listing` does. Every value is False, because a file is never in cold storage."""
         with self._translating_errors():

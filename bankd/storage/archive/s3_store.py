@@ -104,6 +104,10 @@ class S3Store:
     def get_end(self, name: str, bytes_max: int) -> bytes | None:
         return self._request(partial(self._get, name, bytes_max, Range=f"bytes=-{bytes_max}"))
 
+    def stored_ns(self, name: str) -> int:
+        where = {"Bucket": self._bucket, "Key": self._prefix + name}
+        return self._request(lambda client: int(client.head_object(**where)["LastModified"].timestamp()) * 10**9)
+
     def listing(self, folder: str, after: str = "", until: str = "") -> dict[str, bool]:
         prefix = f"{self._prefix}{folder}/" if folder else self._prefix
         query = {"Prefix": prefix, "Delimiter": "/"} | ({"StartAfter": prefix + after} if after else {})

@@ -56,6 +56,9 @@ class Store(Protocol):
     def get_end(self, name: str, bytes_max: int) -> bytes | None:
         """Return the last bytes of an object, as `get` does with its first bytes."""
 
+    def stored_ns(self, name: str) -> int:
+        """Return when an object that exists was stored, by the store's clock."""
+
     def listing(self, folder: str, after: str = "", until: str = "") -> dict[str, bool]:
         """List the direct children of `folder` whose names sort after `after`, in any order.
 
