@@ -250,7 +250,8 @@ class History:
                 instance.kill()
         self.retire_stopped()
         for instance in self.random.sample(self.instances, max(len(self.instances) - number, 0)):
-            self.random.choice([self.kill, self.close])(instance)
+            stop = self.random.choice([self.kill, self.close])
+            (stop if instance.processes else self.kill)(instance)  # One that is still fetching has nothing to close.
         assert self.world.run_until(lambda: not any(one.is_closing or one.is_starting for one in self.instances), 90)
         self.retire_stopped()
         while len(self.instances) < number:
