@@ -1,6 +1,6 @@
 """The background worker of an outbox in an instance that does not own the archive."""
 
-import logging
+import sys
 from unittest.mock import Mock
 
 import pytest
@@ -10,13 +10,14 @@ from sqlalchemy.orm import sessionmaker
 from bankd import legs
 from bankd.client.toolkit.blocking import run_blocking
 from bankd.errors import BankError, BankReplaced, Code, Refusal
-from bankd.sql.core import background, worker
+from bankd.sql.core import background, fatal, worker
 from bankd.sql.core.entries import Entry
 from bankd.sql.sqlalchemy import Outbox, add_tables
 from tests.embedded.deploys import instances as instances
 from tests.embedded.deploys import kind as kind
 from tests.embedded.deploys import paid_ids
 from tests.shipper.harness import pay
+from tests.waiting import GIVE_UP_S
 
 long = pytest.mark.faults
 
@@ -79,6 +80,30 @@ def test_worker_of_a_standby_sends_an_entry_that_nobody_else_does(instances, ses
     assert paid_ids(new) == ["first", "order"]
 
 
+@long
+def test_standby_pauses_an_entry_whose_handler_ends_each_process(instances, sessions, monkeypatch):
+    monkeypatch.setattr(fatal, "PAUSE_S_MIN", 10 * GIVE_UP_S)
+
+    def start(name):
+        outbox = Outbox(instances.start(name), sessions, name="shop")
+        outbox.on_done("crash")(lambda *_: sys.exit())
+        return outbox
+
+    instances.start_first()
+    instances.kill("old")
+    outbox = start("a")
+    with sessions.begin() as session:
+        outbox.add(session, [legs.transfer("ann", "bob", 1)], tx_id="fatal", then="crash")
+        outbox.add(session, [legs.transfer("ann", "bob", 1)], tx_id="healthy")
+    for name, next_name in "ab", "bc":
+        with pytest.raises(SystemExit):
+            outbox.run(stop=Steps(2 * worker.STANDBY_STEPS))
+        instances.kill(name)
+        outbox = start(next_name)
+    outbox.run(stop=Steps(2 * worker.STANDBY_STEPS))
+    instances.assert_archive_has("first", "fatal", "healthy")
+
+
 def test_steps_count_only_after_the_owner_has_had_time_to_recover_from_an_outage():
     class Bank:
         is_down = False
@@ -102,9 +127,19 @@ def test_steps_count_only_after_the_owner_has_had_time_to_recover_from_an_outage
     assert [step() for _ in range(21)] == [False] * 20 + [True]
 
 
-def test_being_replaced_is_logged_as_an_error_only_after_a_minute(caplog):
-    async def step():
-        raise BankError(Refusal(Code.UNAVAILABLE, BankReplaced.reason, "replaced"))
+def test_being_replaced_is_logged_as_an_error_after_a_minute_even_if_only_some_steps_fail(caplog, monkeypatch):
+    now_s = 0
 
-    run_blocking(background.repeat("outbox", step, Mock(), Steps(11)))
-    assert [record.levelno for record in caplog.records] == [logging.WARNING] * 10 + [logging.ERROR]
+    async def step():
+        nonlocal now_s
+        now_s += 20
+        if now_s % 40:
+            raise BankError(Refusal(Code.UNAVAILABLE, BankReplaced.reason, "replaced"))
+
+    monkeypatch.setattr(background, "monotonic", lambda: now_s)
+    run_blocking(background.repeat("outbox", step, Mock(), Steps(5)))
+    assert [record.levelname for record in caplog.records if "failed" in record.message] == [
+        "WARNING",
+        "WARNING",
+        "ERROR",
+    ]

@@ -3,6 +3,8 @@
 import logging
 import threading
 from collections.abc import Awaitable, Callable
+from math import inf
+from time import monotonic
 from typing import Final
 
 import anyio
@@ -27,7 +29,7 @@ async def repeat[S](
     A blocking caller passes `stop`. An async caller passes None, and cancels the task.
     """
     retry_s = 0.0  # the current backoff; 0 if the last step has succeeded
-    waited_s = 0.0  # the sum of the backoffs since then
+    replaced_s = inf  # when the bank was first found to be replaced
     while stop is None or not stop.is_set():
         try:
             wait_s = await step()
@@ -36,15 +38,17 @@ async def repeat[S](
                 raise
             needs_traceback = not retry_s and not isinstance(error, BankError)
             wait_s = retry_s = min(max(2 * retry_s, RETRY_S_MIN), RETRY_S_MAX)
-            is_draining = isinstance(error, BankError) and error.reason == BankReplaced.reason and waited_s < DRAIN_S
+            is_draining = False
+            if isinstance(error, BankError) and error.reason == BankReplaced.reason:
+                replaced_s = min(replaced_s, monotonic())
+                is_draining = monotonic() < replaced_s + DRAIN_S
             say = log.warning if is_draining else log.error
             say("the %s failed, and tries again in %g s: %s", name, wait_s, error, exc_info=needs_traceback)
-            waited_s += wait_s
             database.recover()
         else:
             if retry_s:
                 log.warning("the %s works again", name)
-            retry_s = waited_s = 0.0
+            retry_s = 0.0
         if stop is None:
             await anyio.sleep(wait_s)
         else:

@@ -34,7 +34,7 @@ ROUNDS_MAX: Final = 10  # of one `flush`; handlers or other processes may add en
 WATCH_S: Final = 30.0  # The watchdog's interval. A task that is still running after a whole interval is logged.
 
 # A standby's first new write takes the bank from the instance that has the traffic. So its `run` leaves an entry to
-# that instance until nobody has finished any entry for so many steps.
+# that instance until the entries that wait have stayed pending for so many steps.
 STANDBY_STEPS: Final = 10
 
 # Each transaction of `run` begins with this statement, which sets timeouts for that transaction only. An entry whose
@@ -168,10 +168,13 @@ class _Deference:
     _steps: dict[str, int] = attrs.field(factory=dict)  # for how many steps each entry has waited
     _waiting: set[str] = attrs.field(factory=set)  # in this step
     _first_step: int = 0
+    has_released: bool = False  # An entry has been abandoned.
 
     def is_abandoned(self, entry: Entry) -> bool:
         self._waiting.add(entry.tx_id)
-        return self._steps.get(entry.tx_id, 0) >= STANDBY_STEPS
+        is_abandoned = self._steps.get(entry.tx_id, 0) >= STANDBY_STEPS
+        self.has_released |= is_abandoned
+        return is_abandoned
 
     async def end_step(self, bank: Bank) -> None:
         """Count a step, if a fresh read shows that the other instance could have paid. Raises BankError.
@@ -248,7 +251,8 @@ class Worker[S]:
             self._has_started = True
         self._deference = (self._deference or _Deference()) if await sender.bank.is_standby() else None
         unfinished = await flush(sender, self._is_due, on_failure)
-        while self._suspects.end_pass():
+        # The first pass finds the suspects, so it does not count while a standby leaves all entries alone.
+        while (self._deference is None or self._deference.has_released) and self._suspects.end_pass():
             unfinished = await flush(sender, self._is_due, on_failure)
         if self._deference is not None:
             await self._deference.end_step(sender.bank)
