@@ -334,8 +334,8 @@ class Shipper:
         else:
             shipment.owes_grace = timeline.may_have_lease
             if comparison.instance:
-                now_ns = self._clocks.wall_ns()
-                shipment.owner = new_owner(comparison.instance, self._notes.site, now_ns, after=last.owner)
+                now_ns, rank = self._clocks.wall_ns(), self._notes.tenure().rank_at(last.end.index)
+                shipment.owner = new_owner(comparison.instance, self._notes.site, now_ns, rank, after=last.owner)
         if has_grace:
             shipment.grace_until_s = self._clocks.monotonic_s() + GRACE_S
         self.shipment = shipment
@@ -350,7 +350,7 @@ class Shipper:
     def _note_position(self, shipment: Shipment) -> None:
         self._notes.note_position(shipment.position)
         if (owner := shipment.last_owner) is not None and shipment.is_own(owner):
-            self._notes.note_tenure(Tenure(owner.id, owner.has_paid or self._notes.tenure().has_paid))
+            self._notes.note_tenure(Tenure(owner.id, owner.rank if owner.has_paid else self._notes.tenure().rank))
 
     # Taking turns with other instances
 

@@ -21,16 +21,18 @@ from bankd.errors import ArchiveDamaged, ArchiveUnusable, BankError, NodeError
 from bankd.shipper.joining import Joiner
 from bankd.shipper.notes import Notes, Position, Tenure
 from bankd.shipper.ownership import (
+    AHEAD_S,
     GRACE_S,
     RENEW_S,
     SETTLING_S,
+    SILENT_S,
     Holder,
     Watch,
     denial_of_claim,
     holder_of,
     must_claim,
     new_owner,
-    require_right_clock,
+    wrong_clock,
 )
 from bankd.shipper.shipment import is_base_stored
 from bankd.shipper.source import NO_ENTRIES, Clocks, LogSource
@@ -227,7 +229,7 @@ class Follower:
         end = attrs.evolve(last.end, seen_ns=max(last.end.seen_ns, 0 if sign is None else sign.end.seen_ns))
         is_gone = self._watch.is_gone((end.index, end.seen_ns))
         holder = holder_of(owner, end, is_closed=is_closed or is_gone, now_ns=now_ns, own=tenure)
-        if holder is Holder.PAYER and tenure.has_paid:
+        if holder is Holder.KEEPER:
             return Step.LEFT  # It is replaced.
         standing = Standing(page.standing)
         if standing is Standing.EXPIRES and owner is not None and now_ns - owner.since_ns < SETTLING_S * 1e9:
@@ -238,24 +240,18 @@ class Follower:
         is_optional = standing <= Standing.READS
         is_denied = self.denial is not None or (is_optional and self._clocks.monotonic_s() < self._denied_until_s)
         # The folder's last host was the payer. Without a claim it would fall silent, and its predecessor would go on.
-        goes_on = owner is not None and owner.id == tenure.id and owner.has_paid and tenure.has_paid and not is_closed
+        goes_on = owner is not None and owner.id == tenure.id and owner.has_paid and tenure.rank > 0 and not is_closed
         is_due = must_claim(standing, holder) or (goes_on and standing is Standing.FOLLOWS)
         if last.base and (is_denied or not is_due):
             return Step.CHECKED
-        is_taken = owner is not None and not is_closed and owner.id != tenure.id
-        wants_to_pay = standing is Standing.WRITES
-        successor = new_owner(
-            page.instance, self._notes.site, now_ns, after=owner, is_taken=is_taken, wants_to_pay=wants_to_pay
-        )
+        successor = self._successor(page.instance, standing, is_closed=is_closed, goes_on=goes_on)
         has_lease = owner is not None and not (sign is not None and sign.has_no_lease)
-        may_race = not is_optional and not tenure.has_paid  # One that has paid leaves the bank to a busy owner.
         try:
             if standing is Standing.EXPIRES and holder is not Holder.NOBODY:
-                asked_ns = self._clocks.wall_ns()
-                require_right_clock(asked_ns, (yield from read_clock(self._catalog)), self._notes.site)
+                yield from self._require_right_clock(has_sign=sign is not None)
             if not has_lease:  # Otherwise the owner has tested the store, and this shipper does so during the grace.
                 yield from self._joiner.probe_once()
-            yield from self._claim(attrs.evolve(successor, has_paid=goes_on), has_lease=has_lease, may_race=may_race)
+            yield from self._claim(successor, has_lease=has_lease, may_race=not is_optional)
         except ArchiveUnusable as error:
             if not last.base:
                 raise
@@ -263,6 +259,38 @@ class Follower:
             return Step.CHECKED
         self._look_at_s = -inf
         return Step.MOVED
+
+    def _successor(self, instance: int, standing: Standing, *, is_closed: bool, goes_on: bool) -> Owner:
+        """Return the owner for this instance's claim. `goes_on` says that only the folder's host has changed."""
+        owner, tenure = self.position.owner, self._notes.tenure()
+        is_taken = owner is not None and not is_closed and owner.id != tenure.id
+        successor = new_owner(
+            instance,
+            self._notes.site,
+            self._clocks.wall_ns(),
+            tenure.rank_at(self.position.end.index),
+            after=owner,
+            is_taken=is_taken,
+            wants_to_pay=standing is Standing.WRITES,
+        )
+        has_returned = owner is not None and (
+            owner.has_returned if goes_on else is_taken and owner.has_paid and tenure.rank > 0
+        )
+        return attrs.evolve(successor, has_paid=goes_on, has_returned=has_returned)
+
+    def _require_right_clock(self, *, has_sign: bool) -> Work[None]:
+        """Raise ArchiveUnusable if this clock is ahead of the store's, unless that shows the owner to be gone."""
+        last, now_ns = self.position, self._clocks.wall_ns()
+        store_ns = yield from read_clock(self._catalog)
+        if (ahead_s := (now_ns - store_ns) / 1e9) <= AHEAD_S:
+            return
+        if has_sign or last.last_object:
+            name = (
+                objects.current_name(last.timeline) if has_sign else objects.log_name(last.timeline, last.last_object)
+            )
+            if store_ns - (yield from self._catalog.stored_ns(name)) > SILENT_S * 1e9:
+                return
+        raise wrong_clock(ahead_s, self._notes.site)
 
     def _claim(self, successor: Owner, *, has_lease: bool, may_race: bool) -> Work[None]:
         """Try to store a claim. The next round finds it like any other object.
@@ -278,7 +306,7 @@ class Follower:
             is_stored, other = yield from together(put, self._summary(end.index))
             if is_stored:
                 self._claimed = end.index, self._clocks.monotonic_s() + (GRACE_S if has_lease else 0.0)
-                self._notes.note_tenure(Tenure(successor.id, self._notes.tenure().has_paid))
+                self._notes.note_tenure(Tenure(successor.id, self._notes.tenure().rank))
                 return
             other = other or (yield from self._summary(end.index))
             if not may_race or other is None or other.is_seal or other.owner is None or other.owner != last.owner:

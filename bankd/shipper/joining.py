@@ -396,7 +396,8 @@ class Joiner:
         former = comparison.own and comparison.own.owner
         owner = former if former and former.id == page.instance else None
         if page.instance and owner is None:
-            owner = new_owner(page.instance, self._notes.site, self._clocks.wall_ns())
+            rank = self._notes.tenure().rank_at(start.index)
+            owner = new_owner(page.instance, self._notes.site, self._clocks.wall_ns(), rank)
         origin = Origin(
             reason,
             start,

@@ -101,8 +101,12 @@ class Tenure:
     """What the processes of a folder remember of owning the archive."""
 
     id: int = 0  # of the folder's last `Owner`
-    has_paid: bool = False  # One of its owners has paid since the program opened the folder.
+    rank: int = 0  # of its owners, once one of them has paid since the program opened the folder
     site: Site | None = attrs.field(default=None, eq=False)  # of the folder; only in its file
+
+    def rank_at(self, index: int) -> int:
+        """Return the `Owner.rank` for a claim after this log index."""
+        return self.rank or index + 1
 
 
 @attrs.frozen

@@ -19,9 +19,11 @@ a write's takeover, or hasten it. Reads must not disturb an owner whatever the c
 | SILENT, READER       | no                          | unless its clock is ahead  | yes                            |
 | ARRIVING             | no                          | later                      | later                          |
 | PAYER                | no                          | unless its clock is ahead  | yes, but see `denial_of_claim` |
+| KEEPER               | no                          | no                         | no                             |
 
-An instance that has paid, and finds that another one is the PAYER, is *replaced* for as long as that stays so. A payer
-that gets no more writes becomes a READER, so the bank follows traffic that is switched back.
+Instances are ordered by their first write (`Owner.rank`). A newer one may always take the bank from an older one. An
+older one is *replaced* while the newer one is the KEEPER: at first, and again once that has had to take the bank back.
+In between, the older one's next write takes the bank, because the traffic may have been switched back to it.
 """
 
 from enum import Enum, auto
@@ -40,17 +42,16 @@ from bankd.values.backup_tickets import LEASE_S, Standing
 GRACE_S: Final = 1.2 * LEASE_S
 RENEW_S: Final = 30.0  # between two writes of CURRENT, which show that the owner runs
 SILENT_S: Final = 65.0  # An owner without a sign for so long counts as gone.
-QUIET_S: Final = 10.0  # A payer without a write for so long is a READER.
-# A platform lets the old instance finish its work for about this long, which must not get it the bank back. So the new
-# one stays the PAYER meanwhile, even without writes. In case it dies, RENEW_S and SILENT_S are shorter.
-PROBATION_S: Final = 30.0
+# A platform lets the old instance finish its work for a while, which must not get it the bank back. So the new one is
+# the KEEPER for this long. In case it dies meanwhile, RENEW_S and SILENT_S are shorter.
+PROBATION_S: Final = 60.0
 PROBATION_RENEW_S: Final = 3.0
 PROBATION_SILENT_S: Final = 10.0
 ARRIVING_S: Final = 10.0  # how long an instance that has claimed for a write gets to store it
 SETTLING_S: Final = 3.0  # how long any new owner gets to record an overdue expiry
 TURNS_S: Final = 60.0  # Two instances may take the bank from each other twice in this time.
-CONTEST_S: Final = 300.0  # After FORMERS turns within this time, TURNS_S takes the place of QUIET_S.
-FORMERS: Final = 3
+QUIET_S: Final = 60.0  # An owner that has taken the bank back is the KEEPER until it has had no write for so long.
+FORMERS: Final = 2
 BLIND_S: Final = 5.0  # A standby that has not seen the archive for so long may share an outage with the owner.
 AHEAD_S: Final = 5.0  # how far a standby's clock may be ahead of the store's, for it to judge that a hold is due
 
@@ -60,9 +61,10 @@ _NS: Final = 10**9
 class Holder(Enum):
     NOBODY = auto()  # The owner has closed, was seen to be gone (`Watch`), or was an earlier start in the same folder.
     SILENT = auto()  # Its last sign is old, by this machine's clock.
-    READER = auto()  # It runs, and has not paid, or not lately.
+    READER = auto()  # It runs, and has not paid.
     ARRIVING = auto()  # It has just claimed for a write.
-    PAYER = auto()  # It runs, and pays.
+    PAYER = auto()  # It runs, and has paid.
+    KEEPER = auto()  # It is a payer that keeps this older instance out.
 
 
 @attrs.define(eq=False)
@@ -95,8 +97,8 @@ def holder_of(owner: Owner | None, end: Point, *, is_closed: bool, now_ns: int, 
     if now_ns - seen_ns > silent_s_max * _NS:
         return Holder.SILENT
     if owner.has_paid:
-        is_quiet = now_ns - paid_ns > (TURNS_S if _is_contested(owner) else QUIET_S) * _NS
-        return Holder.READER if is_quiet and not _is_on_probation(owner, now_ns) else Holder.PAYER
+        keeps = _is_on_probation(owner, now_ns) or (owner.has_returned and now_ns - paid_ns < QUIET_S * _NS)
+        return Holder.KEEPER if keeps and 0 < own.rank < owner.rank else Holder.PAYER
     return Holder.ARRIVING if owner.wants_to_pay and now_ns - owner.since_ns < ARRIVING_S * _NS else Holder.READER
 
 
@@ -109,25 +111,18 @@ def _is_on_probation(owner: Owner, time_ns: int) -> bool:
     return bool(owner.formers) and time_ns - owner.formers[-1].until_ns < PROBATION_S * _NS
 
 
-def _is_contested(owner: Owner) -> bool:
-    """Return whether the owner has lost the bank and taken it back, after an earlier turn."""
-    formers = owner.formers
-    if len(formers) < FORMERS or formers[-1].until_ns - formers[0].until_ns >= CONTEST_S * _NS:
-        return False
-    return any(former.name_crc == _crc_of(owner.name) for former in formers)
-
-
 def must_claim(standing: Standing, holder: Holder) -> bool:
     """Apply the table in the module's docstring."""
     if standing is Standing.READS:
         return holder is Holder.NOBODY
-    return standing in (Standing.EXPIRES, Standing.WRITES) and holder is not Holder.ARRIVING
+    return standing in (Standing.EXPIRES, Standing.WRITES) and holder not in (Holder.ARRIVING, Holder.KEEPER)
 
 
 def new_owner(
     instance: int,
     site: Site,
     now_ns: int,
+    rank: int,
     *,
     after: Owner | None = None,
     is_taken: bool = False,
@@ -137,7 +132,7 @@ def new_owner(
     formers = () if after is None else after.formers
     if after is not None and is_taken and after.has_paid:
         formers = (*formers, Former(_crc_of(after.name), now_ns))[-FORMERS:]
-    return Owner(instance, _name_of(site), now_ns, wants_to_pay, formers=formers)
+    return Owner(instance, _name_of(site), now_ns, wants_to_pay, formers=formers, rank=rank)
 
 
 def denial_of_claim(payer: Owner, site: Site, now_ns: int) -> BankReplaced | None:
@@ -146,8 +141,8 @@ def denial_of_claim(payer: Owner, site: Site, now_ns: int) -> BankReplaced | Non
     A platform may restart each instance that fails because it was replaced. The new start knows nothing of that, but
     has the same host and folder.
     """
-    recent = [former.name_crc for former in payer.formers[-2:] if now_ns - former.until_ns < TURNS_S * _NS]
-    if len(recent) < 2 or _crc_of(_name_of(site)) not in recent:
+    recent = [former.name_crc for former in payer.formers if now_ns - former.until_ns < TURNS_S * _NS]
+    if len(recent) < FORMERS or _crc_of(_name_of(site)) not in recent:
         return None
     return BankReplaced(
         f"two instances get writes, and have taken the bank from each other: {_described(payer)} keeps it, and this "
@@ -159,17 +154,16 @@ def replaced_by(payer: Owner, site: Site) -> BankReplaced:
     """Return the error for the calls of an instance that is replaced."""
     return BankReplaced(
         f"{_described(payer)} has taken the bank over from this one on {site} (send the call there, a write with the "
-        "same id; this instance goes on by itself if that one ends, or makes no more writes)"
+        "same id; this instance goes on by itself if that one ends, or has had no write for a minute)"
     )
 
 
-def require_right_clock(now_ns: int, store_ns: int, site: Site) -> None:
-    """Raise ArchiveUnusable if a standby's clock is so far ahead that it would expire holds which are not due."""
-    if (ahead_s := (now_ns - store_ns) / _NS) > AHEAD_S:
-        raise ArchiveUnusable(
-            f"the clock of {site.host} is {ahead_s:.0f} s ahead of the store's, so this instance cannot tell which "
-            "holds of another one are due (set the clock that is wrong; to read anyway, use read=Stale())"
-        )
+def wrong_clock(ahead_s: float, site: Site) -> ArchiveUnusable:
+    """Return the error for a standby whose clock is so far ahead that it would expire holds which are not due."""
+    return ArchiveUnusable(
+        f"the clock of {site.host} is {ahead_s:.0f} s ahead of the store's, so this instance cannot tell which holds "
+        "of another one are due (set the clock that is wrong; to read anyway, use read=Stale())"
+    )
 
 
 def _described(owner: Owner) -> str:

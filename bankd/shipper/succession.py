@@ -4,7 +4,7 @@ The first row that fits decides:
 
 | the instance                                        | its `Way`                                                |
 |-----------------------------------------------------|----------------------------------------------------------|
-| has paid, and another one pays now                  | none yet: it is replaced                                 |
+| is kept out by a newer one (`Holder.KEEPER`)        | none yet: it is replaced                                 |
 | has a prefix of the head's log                      | follow the log, or fetch the bank if that is shorter     |
 | has the head's whole log and more, and nobody owns  | no way: it ships the rest, as any shipper does           |
 | has no acknowledged write that the archive lacks    | fetch the bank, once an arriving owner has paid or died  |
@@ -57,7 +57,7 @@ def find_way(
         return None
     tenure = notes.tenure()
     holder = holder_of(head.owner, head.end, is_closed=head.is_closed, now_ns=now_ns, own=tenure)
-    if head.owner is not None and holder is Holder.PAYER and tenure.has_paid:
+    if head.owner is not None and holder is Holder.KEEPER:
         return Way(error=replaced_by(head.owner, notes.site), head_end=head.end)
     page = yield from io_step(partial(source.read_log, NO_ENTRIES))
     last = Position.at_end_of(head)

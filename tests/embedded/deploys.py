@@ -52,7 +52,7 @@ class Instances:
         for method in (*WRITING, "get", "get_end", "listing", "stored_ns"):
             monkeypatch.setattr(FolderStore, method, self._faulty(method, getattr(FolderStore, method)))
         self.set_silence_s(10 * GIVE_UP_S)
-        self.set_quiet_s(10 * GIVE_UP_S)
+        self.set_keeping_s(10 * GIVE_UP_S)
 
     def _faulty(self, method, real):
         def request(store, *arguments, **options):
@@ -74,8 +74,8 @@ class Instances:
         for name in "SILENT_S", "PROBATION_SILENT_S", "ARRIVING_S":
             self._monkeypatch.setattr(ownership, name, seconds)
 
-    def set_quiet_s(self, seconds):
-        """Set the time after which an owner without writes no longer keeps its predecessor out."""
+    def set_keeping_s(self, seconds):
+        """Set the time for which a new owner keeps its predecessor out."""
         for name in "QUIET_S", "PROBATION_S":
             self._monkeypatch.setattr(ownership, name, seconds)
 

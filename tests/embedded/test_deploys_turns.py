@@ -19,7 +19,7 @@ from bankd import Stale, TransferRequest, legs, open_bank
 from bankd.client.toolkit.reads import read_log
 from bankd.errors import ArchiveUnreachable, BankError, BankReplaced, OutcomeUnknown, Unavailable
 from bankd.server.node.replica_driver.backup_gate import BackupGate
-from bankd.shipper import bases, core, ownership
+from bankd.shipper import bases, core, following, ownership
 from bankd.shipper.source import NO_ENTRIES
 from bankd.sql.sqlalchemy import Mirror, Outbox, add_tables
 from bankd.storage.archive.folder_store import FolderStore
@@ -136,6 +136,9 @@ def test_standby_whose_clock_is_ahead_neither_takes_the_bank_nor_expires_a_hold(
     with pytest.raises(Unavailable, match=r"clock of .* is 7\d+ s ahead of the store's"):
         new.get_balance("ann")
     assert ends(instances.archive) == before
+    instances.kill("old")
+    monkeypatch.setattr(following, "SILENT_S", -1)  # The store's own clock now shows that the owner is gone.
+    assert new.get_balance("ann").held == 5
 
 
 @long
@@ -326,13 +329,26 @@ def test_woken_instance_shows_no_outdated_balance(instances, has_closed):
 @long
 def test_bank_follows_traffic_that_is_switched_back_to_an_instance_which_has_kept_running(instances):
     blue = instances.start_first("blue")
-    pay(green := instances.start("green"), "second")
+    pay(instances.start("green"), "second")
     with pytest.raises(BankReplaced):
         pay(blue, "third")
-    instances.set_quiet_s(0)
+    instances.set_keeping_s(0)
     pay_when_possible(blue, "third")
-    pay_when_possible(green, "fourth")
-    instances.assert_archive_has("first", "second", "third", "fourth")
+    instances.assert_archive_has("first", "second", "third")
+
+
+@long
+@pytest.mark.parametrize("kind", KINDS[:2])
+def test_late_write_of_the_old_instance_does_not_lock_the_new_one_out(instances, monkeypatch):
+    old = instances.start_first()
+    pay(new := instances.start("new"), "second")
+    monkeypatch.setattr(ownership, "PROBATION_S", 0)
+    monkeypatch.setattr(ownership, "TURNS_S", 0)
+    pay(old, "late")
+    pay(new, "fourth")
+    with pytest.raises(BankReplaced):
+        pay(old, "later still")
+    instances.assert_archive_has("first", "second", "late", "fourth")
 
 
 @long

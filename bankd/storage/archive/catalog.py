@@ -76,6 +76,9 @@ class Catalog:
         except ObjectCold:
             return True
 
+    def stored_ns(self, name: str) -> Work[int]:
+        return io_step(partial(self.store.stored_ns, name))
+
     def listing(self, folder: str, after: str = "") -> Work[dict[str, bool]]:
         """Map each name in `folder` that sorts after `after` to whether its object is in cold storage."""
         return io_step(partial(self.store.listing, folder, after))

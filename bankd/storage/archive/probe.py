@@ -10,7 +10,6 @@ gets the object RACE_FAILED, and stays refused until an operator deletes that ob
 
 import time
 from contextlib import suppress
-from functools import partial
 from secrets import token_hex
 from typing import Final
 
@@ -19,7 +18,7 @@ from bankd.storage.archive.catalog import Catalog
 from bankd.storage.archive.folder_store import FolderStore
 from bankd.storage.archive.objects import PROBE, RACE_FAILED, RACES, ObjectMissing
 from bankd.storage.archive.together import together
-from bankd.storage.replica.jobs import Work, io_step
+from bankd.storage.replica.jobs import Work
 
 RACES_PER_PROBE: Final = 3  # The first one opens the connections, so the puts of the others arrive closer together.
 RACERS: Final = 8  # as many as fetching.py sends at once
@@ -55,7 +54,7 @@ def probe(catalog: Catalog) -> Work[None]:
 def read_clock(catalog: Catalog) -> Work[int]:
     """Return the store's time in ns since 1970. S3 rounds it down to a second."""
     yield from catalog.replace(PROBE, _CONTENT)
-    return (yield from io_step(partial(catalog.store.stored_ns, PROBE)))
+    return (yield from catalog.stored_ns(PROBE))
 
 
 def leftovers(catalog: Catalog, now_s: float) -> Work[list[str]]:
