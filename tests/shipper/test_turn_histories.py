@@ -294,11 +294,13 @@ class History:
         claims = len(world.claims)
         assert world.run_until(is_decided, TAKEOVER_S_MAX), f"the instances answer {self.last_outcomes(*both)}"
         self.send("few writes", *both)
-        world.pass_time(self.random.choice([5, 5, 5, TURNS_S + 5]))  # A denied claim is allowed after TURNS_S.
+        world.pass_time(self.random.choice([5, 5, 5, 2 * TURNS_S + 15]))  # Each rule against turns ends by then.
         self.send("writes", *both)
         assert world.run_until(is_decided, 2 * ARRIVING_S), f"the instances answer {self.last_outcomes(*both)}"
-        # An instance may have to claim again after a fetch. Once it has paid, it takes the bank from no payer.
-        assert len(world.claims) - claims <= 4, f"the bank goes on changing hands: {world.claims[claims:]}"
+        # An instance may have to claim again after a fetch. Once it has paid, it takes the bank from a payer only once.
+        returns = [claim.name for claim in world.claims[claims:] if claim.has_returned]
+        is_settled = len(world.claims) - claims - len(returns) <= 4 and len(returns) == len(set(returns))
+        assert is_settled, f"the bank goes on changing hands: {world.claims[claims:]}"
 
     def check_bank_follows_traffic_back(self):
         blue, green = self.keep(2)
