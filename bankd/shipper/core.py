@@ -194,6 +194,7 @@ class Shipper:
             return False
         shipment.closed_at = page.applied_index if page.standing in (Standing.CLOSED, Standing.HANDS_OVER) else 0
         shipment.goes_on = page.standing == Standing.HANDS_OVER
+        shipment.called_ns = page.called_ns
         shipment.buffer.add(page, asked_ns)
         shipment.read_at_s = asked_s
         # The page covers only the tickets up to `ticket`. Those that were issued during the read need another round.
@@ -480,7 +481,8 @@ class Shipper:
         began_s, last_ticket = self._clocks.monotonic_s(), self._last_ticket
         first = before.index + 1
         has_write = entries.end.last_write != before.last_write
-        owner = shipment.owner and attrs.evolve(shipment.owner, has_paid=shipment.owner.has_paid or has_write)
+        if (owner := shipment.owner) is not None:
+            owner = attrs.evolve(owner, has_paid=owner.has_paid or has_write, called_ns=shipment.called_ns)
         summary = LogSummary(before, entries.end, shipment.base, serial=shipment.position.next_serial, owner=owner)
         data = yield from io_step(partial(objects.encode_log, summary, entries.terms, entries.types, entries.bodies))
         if (yield from self._catalog.create(objects.log_name(shipment.timeline, first), data)):

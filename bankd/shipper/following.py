@@ -244,7 +244,7 @@ class Follower:
         is_due = must_claim(standing, holder) or (goes_on and standing is Standing.FOLLOWS)
         if last.base and (is_denied or not is_due):
             return Step.CHECKED
-        successor = self._successor(page.instance, standing, is_closed=is_closed, goes_on=goes_on)
+        successor = self._successor(page.instance, standing, holder, is_closed=is_closed, goes_on=goes_on)
         has_lease = owner is not None and not (sign is not None and sign.has_no_lease)
         try:
             if standing is Standing.EXPIRES and holder is not Holder.NOBODY:
@@ -260,7 +260,7 @@ class Follower:
         self._look_at_s = -inf
         return Step.MOVED
 
-    def _successor(self, instance: int, standing: Standing, *, is_closed: bool, goes_on: bool) -> Owner:
+    def _successor(self, instance: int, standing: Standing, holder: Holder, *, is_closed: bool, goes_on: bool) -> Owner:
         """Return the owner for this instance's claim. `goes_on` says that only the folder's host has changed."""
         owner, tenure = self.position.owner, self._notes.tenure()
         is_taken = owner is not None and not is_closed and owner.id != tenure.id
@@ -273,9 +273,7 @@ class Follower:
             is_taken=is_taken,
             wants_to_pay=standing is Standing.WRITES,
         )
-        has_returned = owner is not None and (
-            owner.has_returned if goes_on else is_taken and owner.has_paid and tenure.rank > 0
-        )
+        has_returned = owner.has_returned if owner and goes_on else holder is Holder.PAYER and tenure.rank > 0
         return attrs.evolve(successor, has_paid=goes_on, has_returned=has_returned)
 
     def _require_right_clock(self, *, has_sign: bool) -> Work[None]:

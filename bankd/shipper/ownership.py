@@ -24,6 +24,7 @@ a write's takeover, or hasten it. Reads must not disturb an owner whatever the c
 Instances are ordered by their first write (`Owner.rank`). A newer one may always take the bank from an older one. An
 older one is *replaced* while the newer one is the KEEPER: at first, and again once that has had to take the bank back.
 In between, the older one's next write takes the bank, because the traffic may have been switched back to it.
+The writes of an outbox's worker show no traffic: they claim nothing, and keep no instance out (standby.py).
 """
 
 from enum import Enum, auto
@@ -92,12 +93,12 @@ def holder_of(owner: Owner | None, end: Point, *, is_closed: bool, now_ns: int, 
     """Classify the owner of a timeline, whose `end` is that of its last log object or CURRENT."""
     if owner is None or is_closed or owner.id == own.id:
         return Holder.NOBODY
-    seen_ns, paid_ns = max(end.seen_ns, owner.since_ns), max(end.write_seen_ns, owner.since_ns)
+    seen_ns, called_ns = max(end.seen_ns, owner.since_ns), max(owner.called_ns, owner.since_ns)
     silent_s_max = PROBATION_SILENT_S if _is_on_probation(owner, seen_ns + int(PROBATION_SILENT_S * _NS)) else SILENT_S
     if now_ns - seen_ns > silent_s_max * _NS:
         return Holder.SILENT
     if owner.has_paid:
-        keeps = _is_on_probation(owner, now_ns) or (owner.has_returned and now_ns - paid_ns < QUIET_S * _NS)
+        keeps = _is_on_probation(owner, now_ns) or (owner.has_returned and now_ns - called_ns < QUIET_S * _NS)
         return Holder.KEEPER if keeps and 0 < own.rank < owner.rank else Holder.PAYER
     return Holder.ARRIVING if owner.wants_to_pay and now_ns - owner.since_ns < ARRIVING_S * _NS else Holder.READER
 
@@ -154,7 +155,7 @@ def replaced_by(payer: Owner, site: Site) -> BankReplaced:
     """Return the error for the calls of an instance that is replaced."""
     return BankReplaced(
         f"{_described(payer)} has taken the bank over from this one on {site} (send the call there, a write with the "
-        "same id; this instance goes on by itself if that one ends, or has had no write for a minute)"
+        "same id; this instance goes on by itself if that one ends, or a minute after the traffic has left it)"
     )
 
 

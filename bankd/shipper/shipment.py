@@ -58,6 +58,7 @@ class Shipment:
     base_bytes: int = 0  # the size of `base`, which only an owner looks up
     earlier_base: int = 0  # the index of the base before `base`; 0: not known
     owner: Owner | None = None  # what the next log object records, if the bank takes turns with other instances
+    called_ns: int = 0  # for `owner`, as of the last read
     last_owner: Owner | None = None  # of the last log object
     # The last log object is that of another instance, which may have a lease. So a grace must follow the first put.
     owes_grace: bool = False

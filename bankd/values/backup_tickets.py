@@ -12,6 +12,7 @@ import attrs
 # The metadata key of a refused write that says what is wrong with the backup, as "REASON: message". If the outcome of
 # the write stays unknown, the client repeats that text in its own error.
 BACKUP_CAUSE_KEY: Final = "backup"
+STANDBY: Final = "STANDBY"  # the reason with which a standby refuses a new write that has FLAG_BACKGROUND
 # For so long after the start of a check of its archive, a bank may answer reads without another. Its successor waits
 # for longer, so no release may raise this.
 LEASE_S: Final = 1.0

@@ -1,6 +1,8 @@
 """The background worker of an outbox in an instance that does not own the archive."""
 
 import sys
+from contextvars import Context
+from itertools import count
 from unittest.mock import Mock
 
 import pytest
@@ -10,9 +12,12 @@ from sqlalchemy.orm import sessionmaker
 from bankd import legs
 from bankd.client.toolkit.blocking import run_blocking
 from bankd.errors import BankError, BankReplaced, Code, Refusal
+from bankd.shipper import ownership
 from bankd.sql.core import background, fatal, worker
-from bankd.sql.core.entries import Entry
+from bankd.sql.core.results import pending
 from bankd.sql.sqlalchemy import Outbox, add_tables
+from bankd.storage.archive.location import open_catalog
+from bankd.storage.replica.jobs import run_steps
 from tests.embedded.deploys import instances as instances
 from tests.embedded.deploys import kind as kind
 from tests.embedded.deploys import paid_ids
@@ -25,8 +30,8 @@ long = pytest.mark.faults
 class Steps:
     """Stands in for the event that stops `run`. It calls `between` with the number of each step that has ended."""
 
-    def __init__(self, count, between=lambda number: None):
-        self._count, self._between, self._number = count, between, 0
+    def __init__(self, steps, between=lambda number: None):
+        self._count, self._between, self._number = steps, between, 0
 
     def is_set(self):
         return self._number >= self._count
@@ -72,7 +77,7 @@ def test_worker_of_a_standby_leaves_a_backlog_to_the_owner(instances, sessions):
 
 
 @long
-@pytest.mark.parametrize(("ending", "steps"), [("close", 2), ("kill", worker.STANDBY_STEPS + 1)])
+@pytest.mark.parametrize(("ending", "steps"), [("close", 1), ("kill", worker.STANDBY_STEPS + 1)])
 def test_worker_of_a_standby_sends_an_entry_that_nobody_else_does(instances, sessions, ending, steps):
     outbox_with(instances.start_first(), sessions, "order")
     getattr(instances, ending)("old")
@@ -104,42 +109,66 @@ def test_standby_pauses_an_entry_whose_handler_ends_each_process(instances, sess
     instances.assert_archive_has("first", "fatal", "healthy")
 
 
-def test_steps_count_only_after_the_owner_has_had_time_to_recover_from_an_outage():
-    class Bank:
-        is_down = False
+@long
+def test_worker_of_a_standby_gives_the_owner_time_to_recover_from_an_outage(instances, sessions, monkeypatch):
+    old = instances.start_first()
+    outbox, real, steps = outbox_with(instances.start("new"), sessions, "order"), worker.flush, count(1)
 
-        async def get_transaction(self, _tx_id):
-            if self.is_down:
-                raise BankError(Refusal(Code.UNAVAILABLE, "BACKUP_BEHIND", "the store is down"))
+    async def flush(*arguments):
+        if next(steps) == 5:
+            raise pending("order", "BACKUP_BEHIND", "the store is down")
+        return await real(*arguments)
 
-    deference, bank, entry = worker._Deference(), Bank(), Mock(Entry, tx_id="order")
+    monkeypatch.setattr(worker, "flush", flush)
+    outbox.run(stop=Steps(25))
+    assert paid_ids(old) == ["first"]
 
-    def step():
-        is_abandoned = deference.is_abandoned(entry)
-        run_blocking(deference.end_step(bank))
-        return is_abandoned
 
-    assert not any(step() for _ in range(9))
-    bank.is_down = True
-    with pytest.raises(BankError):
-        step()
-    bank.is_down = False
-    assert [step() for _ in range(21)] == [False] * 20 + [True]
+@long
+@pytest.mark.parametrize("kind", ["blocking", "blocking shared"])
+def test_worker_that_has_not_noticed_a_takeover_does_not_take_the_bank_back(instances, sessions, monkeypatch):
+    blue = instances.start_first("blue")
+    pay(green := instances.start("green"), "second")
+    outbox = outbox_with(green, sessions, "order")
+    monkeypatch.setattr(ownership, "PROBATION_S", 0)
+    monkeypatch.setattr(ownership, "TURNS_S", 0)
+    real = green.try_submit
+
+    def roll_back_and_submit(*arguments, **options):
+        Context().run(pay, blue, "rolled back")
+        return real(*arguments, **options)
+
+    monkeypatch.setattr(type(green), "try_submit", staticmethod(roll_back_and_submit))
+    outbox.run(stop=Steps(2))
+    pay(blue, "last")
+    assert paid_ids(blue) == ["first", "second", "rolled back", "last"]
+
+
+@long
+@pytest.mark.parametrize("kind", ["blocking", "blocking shared"])
+def test_payments_of_a_worker_do_not_count_as_traffic(instances, sessions):
+    def called_ns():
+        with open_catalog(str(instances.archive)) as catalog:
+            return run_steps(catalog.survey())[0][-1].owner.called_ns
+
+    outbox = outbox_with(bank := instances.start_first(), sessions, "order")
+    before = called_ns()
+    outbox.run(stop=Steps(1))
+    assert (paid_ids(bank), called_ns()) == (["first", "order"], before)
+    pay(bank)
+    assert called_ns() > before
 
 
 def test_being_replaced_is_logged_as_an_error_after_a_minute_even_if_only_some_steps_fail(caplog, monkeypatch):
-    now_s = 0
+    now_s, times_s = 0, iter([20, 40, 60, 80, 100, 3620])  # The last one is the next deploy.
 
     async def step():
         nonlocal now_s
-        now_s += 20
+        now_s = next(times_s)
         if now_s % 40:
             raise BankError(Refusal(Code.UNAVAILABLE, BankReplaced.reason, "replaced"))
 
     monkeypatch.setattr(background, "monotonic", lambda: now_s)
-    run_blocking(background.repeat("outbox", step, Mock(), Steps(5)))
-    assert [record.levelname for record in caplog.records if "failed" in record.message] == [
-        "WARNING",
-        "WARNING",
-        "ERROR",
-    ]
+    run_blocking(background.repeat("outbox", step, Mock(), Steps(6)))
+    levels = [record.levelname for record in caplog.records if "failed" in record.message]
+    assert levels == ["WARNING", "WARNING", "ERROR", "WARNING"]

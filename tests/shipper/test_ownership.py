@@ -53,7 +53,8 @@ AGAIN = attrs.evolve(taken_by(GREEN, BACK, 80), rank=SUCCESSOR.rank, has_returne
 
 
 def holder_at(owner, now_s, *, seen_s=0, paid_s=0, is_closed=False, own_id=0, rank=0):
-    end = Point(1, b"", seen_ns=seen_s * S, write_seen_ns=paid_s * S)
+    end = Point(1, b"", seen_ns=seen_s * S)
+    owner = owner and attrs.evolve(owner, called_ns=paid_s * S)
     return holder_of(owner, end, is_closed=is_closed, now_ns=now_s * S, own=Tenure(own_id, rank))
 
 
@@ -151,7 +152,9 @@ def test_a_long_name_keeps_its_host_and_its_last_folder():
 def test_the_largest_owner_fits_into_a_summary():
     most = 2**63 - 1
     point = Point(most, bytes(16), most, most, most, bytes(16), Stamp(most, bytes(8), bytes(16), True), most)
-    owner = Owner(most, "x" * OWNER_NAME_BYTES_MAX, most, True, True, (Former(2**32 - 1, most),) * FORMERS, most, True)
+    owner = Owner(
+        most, "x" * OWNER_NAME_BYTES_MAX, most, True, True, (Former(2**32 - 1, most),) * FORMERS, most, True, most
+    )
     summary = LogSummary(point, attrs.evolve(point, index=most - 1), most, 2**32 - 1, most, True, owner)
     assert len(encode(summary)) <= SUMMARY_BYTES_MAX
 

@@ -257,7 +257,9 @@ class TurnNode(Node):
 
     def read_log(self, after):
         self.read_note()
-        return evolve(self.bank.read_log(after), instance=self.id, standing=self.gate.standing)
+        return evolve(
+            self.bank.read_log(after), instance=self.id, standing=self.gate.standing, called_ns=self.gate.called_ns
+        )
 
     def follow_archive(self, request):
         bank = self.bank

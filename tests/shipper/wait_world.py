@@ -262,6 +262,7 @@ class Call:
     request: object
     deadline_ns: int
     on_answer: object
+    is_background = False
 
 
 class Node:

@@ -9,8 +9,9 @@ The driver does the I/O and the retries. This module adds two steps around it:
 """
 
 from collections.abc import Container, Iterable, Iterator, Sequence
+from contextvars import ContextVar
 from itertools import chain
-from typing import Any, cast
+from typing import Any, Final, cast
 
 from bankd.client.account_results import Account
 from bankd.client.core import calls
@@ -23,6 +24,10 @@ from bankd.client.sending.explanations import explain
 from bankd.client.sending.own_token import Writes, has_token, refuse_new_writes, row_count
 from bankd.client.transaction_results import Transaction
 from bankd.errors import BankError, InvalidArgument
+from bankd.wire.frames import FLAG_BACKGROUND
+
+# The outbox's worker sets this around its writes. A standby refuses those that are new, and leaves them to the owner.
+IN_BACKGROUND: Final = ContextVar("bankd background", default=False)
 
 
 async def send_row[Done: (Transfer, Transaction)](
@@ -37,10 +42,26 @@ async def send_row[Done: (Transfer, Transaction)](
     began_s = real_monotonic()
     if options.token.is_secret() and row.contains(options.token):
         return await _send_if_recorded(client, row, limit_s)
-    done = await client._driver.run_row(row, limit_s)
+    if IN_BACKGROUND.get() and options.local_node is not None:
+        done = await _send_in_background(client, row, limit_s)
+    else:
+        done = await client._driver.run_row(row, limit_s)
     if done.error is not None:
         await explain(client, done, limit_s - (real_monotonic() - began_s), limited)
     return done
+
+
+async def _send_in_background[T](client: Client, row: BatchRow[T], limit_s: float) -> T:
+    """Do as the driver's `run_row` does, in a request that no other caller shares."""
+    batch = row.batch([row])
+    if (refusal := batch.validate()) is not None:
+        raise InvalidArgument(refusal)
+    try:
+        return (await run(client, batch.call()._replace(flags=FLAG_BACKGROUND), limit_s))[0]
+    except InvalidArgument:
+        raise
+    except BankError as error:
+        return batch.failed(error)[0]
 
 
 async def _send_if_recorded[T](client: Client, row: BatchRow[T], limit_s: float) -> T:

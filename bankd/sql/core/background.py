@@ -16,9 +16,8 @@ log: Final = logging.getLogger("bankd.sql")
 
 RETRY_S_MIN: Final = 0.5
 RETRY_S_MAX: Final = 10.0  # the longest time that work stays undone after an outage has ended
-DRAIN_S: Final = (
-    60.0  # After a deploy, the old instance may run for so long. That it is replaced is no error till then.
-)
+DRAIN_S: Final = 60.0  # After a deploy, the old instance may run for so long. Its replacement is no error until then.
+SPELL_GAP_S: Final = 150.0  # An idle outbox finds out that it is replaced only once a minute.
 
 
 async def repeat[S](
@@ -29,7 +28,7 @@ async def repeat[S](
     A blocking caller passes `stop`. An async caller passes None, and cancels the task.
     """
     retry_s = 0.0  # the current backoff; 0 if the last step has succeeded
-    replaced_s = inf  # when the bank was first found to be replaced
+    first_s = last_s = -inf  # when the bank was first and last found to be replaced, in one spell
     while stop is None or not stop.is_set():
         try:
             wait_s = await step()
@@ -40,8 +39,9 @@ async def repeat[S](
             wait_s = retry_s = min(max(2 * retry_s, RETRY_S_MIN), RETRY_S_MAX)
             is_draining = False
             if isinstance(error, BankError) and error.reason == BankReplaced.reason:
-                replaced_s = min(replaced_s, monotonic())
-                is_draining = monotonic() < replaced_s + DRAIN_S
+                now_s = monotonic()
+                first_s, last_s = first_s if now_s < last_s + SPELL_GAP_S else now_s, now_s
+                is_draining = now_s < first_s + DRAIN_S
             say = log.warning if is_draining else log.error
             say("the %s failed, and tries again in %g s: %s", name, wait_s, error, exc_info=needs_traceback)
             database.recover()

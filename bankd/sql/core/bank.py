@@ -2,7 +2,7 @@
 
 The outbox and the mirror reach the bank only through `Bank`, so their logic is written once, as coroutines.
 
-`Bank` reads and pays only by the clients' public methods, so that a wrapper, a subclass or a mock sees those calls.
+`Bank` calls only the clients' public methods, so that a wrapper, a subclass or a mock of a client sees every call.
 """
 
 from collections.abc import Sequence
@@ -22,7 +22,7 @@ from bankd.client import (
     TransfersPage,
 )
 from bankd.client.toolkit.lookups import Sources, as_source
-from bankd.client.toolkit.reads import is_standby
+from bankd.client.toolkit.reads import IN_BACKGROUND
 from bankd.errors import BankError, Code, HoldNotFound, Refusal, TransferNotFound
 from bankd.sql.core.database import BATCH_ROWS
 from bankd.types import LINEARIZABLE, Currency
@@ -33,13 +33,11 @@ class Bank:
     """A client as the outbox and the mirror use it. With a blocking client, no coroutine suspends."""
 
     client: Any
+    is_background: bool = False  # Its writes take the bank from no other instance.
 
     async def get_transaction(self, tx_id: str) -> Transaction | None:
         """Return what the bank has under an id. The read is linearizable, whatever the client's read mode is."""
         return cast("Transaction | None", await _result(self.client.get_transaction(tx_id)))
-
-    async def is_standby(self) -> bool:
-        return await is_standby(self.client)
 
     async def get_transfer_status(self, tx_id: str) -> Transfer | None:
         return cast("Transfer | None", await _result(self.client.get_transfer_status(tx_id)))
@@ -52,7 +50,8 @@ class Bank:
 
     async def try_submit(self, request: TransactionRequest) -> Transaction:
         fields = attrs.asdict(request, recurse=False)
-        return cast("Transaction", await _result(self.client.try_submit(fields.pop("legs"), **fields)))
+        with IN_BACKGROUND.set(self.is_background):
+            return cast("Transaction", await _result(self.client.try_submit(fields.pop("legs"), **fields)))
 
     async def submit_many(self, requests: Sequence[TransactionRequest]) -> list[Transaction]:
         """Make transactions. They take effect in order if they fit into one request."""

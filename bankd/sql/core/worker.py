@@ -15,13 +15,13 @@ import attrs
 from bankd.errors import TRY_LATER, BankError, Code
 from bankd.sql.core import requests
 from bankd.sql.core.background import RETRY_S_MAX, is_permanent, log
-from bankd.sql.core.bank import Bank
 from bankd.sql.core.checking import findings, scan_bank
 from bankd.sql.core.database import BATCH_ROWS
 from bankd.sql.core.entries import Entry, State
 from bankd.sql.core.fatal import CONFIRM_S, Suspects
 from bankd.sql.core.results import Pending
 from bankd.sql.core.sender import Postponed, Sender
+from bankd.values.backup_tickets import STANDBY
 
 POLL_S: Final = 1.0
 HEAD_START_NS: Final = 10**9  # The process that has added an entry usually sends it within this time.
@@ -33,8 +33,8 @@ FETCH_NS: Final = 60 * 10**9
 ROUNDS_MAX: Final = 10  # of one `flush`; handlers or other processes may add entries forever
 WATCH_S: Final = 30.0  # The watchdog's interval. A task that is still running after a whole interval is logged.
 
-# A standby's first new write takes the bank from the instance that has the traffic. So its `run` leaves an entry to
-# that instance until the entries that wait have stayed pending for so many steps.
+# A standby refuses the worker's new writes, which would take the bank from the instance that has the traffic. If the
+# same entry is still the first to be refused after so many steps, no other instance sends it, and the worker insists.
 STANDBY_STEPS: Final = 10
 
 # Each transaction of `run` begins with this statement, which sets timeouts for that transaction only. An entry whose
@@ -162,38 +162,6 @@ class _Work:
 
 
 @attrs.define(eq=False)
-class _Deference:
-    """Tells the worker of a standby which entries no other instance is going to send."""
-
-    _steps: dict[str, int] = attrs.field(factory=dict)  # for how many steps each entry has waited
-    _waiting: set[str] = attrs.field(factory=set)  # in this step
-    _first_step: int = 0
-    has_released: bool = False  # An entry has been abandoned.
-
-    def is_abandoned(self, entry: Entry) -> bool:
-        self._waiting.add(entry.tx_id)
-        is_abandoned = self._steps.get(entry.tx_id, 0) >= STANDBY_STEPS
-        self.has_released |= is_abandoned
-        return is_abandoned
-
-    async def end_step(self, bank: Bank) -> None:
-        """Count a step, if a fresh read shows that the other instance could have paid. Raises BankError.
-
-        If the owner has closed, that read also takes the bank over.
-        """
-        steps, waiting, first_step = self._steps, self._waiting, self._first_step
-        self._steps, self._waiting, self._first_step = {}, set(), 0
-        if not waiting:
-            return
-        self._first_step = -int(RETRY_S_MAX / POLL_S)  # If the read fails, the other worker will back off, too.
-        await bank.get_transaction(min(waiting))
-        self._first_step = 0
-        if not waiting.issuperset(steps):
-            steps = {}
-        self._steps = {tx_id: steps.get(tx_id, first_step) + 1 for tx_id in waiting}
-
-
-@attrs.define(eq=False)
 class Worker[S]:
     """The state of one `run`. Pauses are kept in memory, so a deploy with a fixed handler retries at once.
 
@@ -205,7 +173,8 @@ class Worker[S]:
     _is_stopped: Callable[[], bool]
     _pauses: dict[str, _Pause] = attrs.field(factory=dict)
     _suspects: Suspects = attrs.field(factory=Suspects)
-    _deference: _Deference | None = None  # while the bank is a standby
+    _refused_id: str | None = None  # the entry that a standby has refused in the last step
+    _refused_steps: int = 0  # for how many steps it has; negative after an outage
     _has_started: bool = False
     _check_at_s: float = 0.0  # when the next check is due, by the monotonic clock
     _work: _Work = _Work(0, "starting")
@@ -237,26 +206,15 @@ class Worker[S]:
 
         The check's scan of the bank stops after about POLL_S, so that it does not hold up the sending.
         """
-
-        def on_failure(entry: Entry) -> None:
-            self._pause(entry)
-            sender.entries.database.recover()  # The handler may have met a dead connection, even to another database.
-
         self._note_work("reading the pending entries")
         sender = self._new_sender()
+        sender.is_background = self._refused_steps < STANDBY_STEPS
         sender.guard = partial(self._suspects.guard, sender)
         if not self._has_started:
             if not await self._suspects.read_attempts(sender):
                 return CONFIRM_S
             self._has_started = True
-        self._deference = (self._deference or _Deference()) if await sender.bank.is_standby() else None
-        unfinished = await flush(sender, self._is_due, on_failure)
-        # The first pass finds the suspects, so it does not count while a standby leaves all entries alone.
-        while (self._deference is None or self._deference.has_released) and self._suspects.end_pass():
-            unfinished = await flush(sender, self._is_due, on_failure)
-        if self._deference is not None:
-            await self._deference.end_step(sender.bank)
-        self._pauses = {tx_id: pause for tx_id, pause in self._pauses.items() if tx_id in unfinished}
+        await self._send(sender)
         if time.monotonic() < self._check_at_s or self._is_stopped():
             return POLL_S
         self._check_at_s = time.monotonic() + CHECK_INTERVAL_S  # A check that fails must not slow the sending.
@@ -272,15 +230,34 @@ class Worker[S]:
             log.error("the outbox %s needs an operator: %s%s", sender.name, result, advice)
         return POLL_S
 
+    async def _send(self, sender: Sender[S]) -> None:
+        """Send the entries that are due, up to the first one that a standby refuses. Raises Pending."""
+
+        def on_failure(entry: Entry) -> None:
+            self._pause(entry)
+            sender.entries.database.recover()  # The handler may have met a dead connection, even to another database.
+
+        refused_id, self._refused_id = self._refused_id, None
+        steps, self._refused_steps = self._refused_steps, -int(RETRY_S_MAX / POLL_S)  # Other workers back off, too.
+        try:
+            unfinished = await flush(sender, self._is_due, on_failure)
+            while self._suspects.end_pass():
+                unfinished = await flush(sender, self._is_due, on_failure)
+        except Pending as error:
+            if error.reason != STANDBY:
+                raise
+            self._refused_id = error.metadata["client_tx_id"]
+            self._refused_steps = (steps if self._refused_id == refused_id else min(steps, 0)) + 1
+            return
+        self._refused_steps = 0
+        self._pauses = {tx_id: pause for tx_id, pause in self._pauses.items() if tx_id in unfinished}
+
     def _is_due(self, entry: Entry) -> bool:
         """Return whether to try an entry now. `flush` asks just before it tries, so this also tells the watchdog."""
         self._note_work(f"finishing {entry.tx_id}")
-        if 0 <= time.time_ns() - entry.added_ns < HEAD_START_NS:
-            return False
-        if self._deference is not None and not self._deference.is_abandoned(entry):
-            return False
+        is_new = 0 <= time.time_ns() - entry.added_ns < HEAD_START_NS
         is_paused = entry.tx_id in self._pauses and time.monotonic() < self._pauses[entry.tx_id].ends_s
-        return not (is_paused or self._is_stopped())
+        return not (is_new or is_paused or self._is_stopped())
 
     def _pause(self, entry: Entry) -> None:
         last = self._pauses.get(entry.tx_id)

@@ -143,6 +143,7 @@ class BackupGate:
     is_on: bool = False
     archive: str | None = None  # the path or URL of the awaited archive, if it is known; only for messages
     follows: bool = False
+    called_ns: int = 0  # when it last held a write that shows traffic, by the wall clock
     closing: Standing | None = None  # CLOSED or HANDS_OVER: the node takes no further lease.
     _archived_index: int = _UNCONFIRMED  # like `_stored_index`, but a conflict does not reset it
     _stored_index: int = _UNCONFIRMED  # the `applied_index` of the last confirmed ticket
@@ -305,6 +306,8 @@ class BackupGate:
 
     def _hold(self, call: PendingCall, result: Result) -> None:
         self._held_reads += isinstance(call.request, Read)
+        if isinstance(call.request, Write) and not call.is_background:
+            self.called_ns = self._wall_ns()
         is_covered = self._tickets and self._covers(self._tickets[-1])
         self._held.append(_Held(self._last_ticket if is_covered else self._ask(), call, result))
 

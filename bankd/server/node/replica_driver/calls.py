@@ -18,6 +18,7 @@ from bankd.server.node.admission.audit import Note
 from bankd.server.node.admission.tenants import RIGHTS_CHANGED
 from bankd.server.node.io.replies import Replies
 from bankd.values.classes import value_class
+from bankd.wire.frames import FLAG_BACKGROUND
 from bankd.wire.requests import Request
 
 log = logging.getLogger("bankd.node.calls")
@@ -37,7 +38,12 @@ class PendingCall:
     rights: RightsLookup | None = None  # returns the caller's rights, if they must be checked again for the answer
     within: Within = ()  # the account prefixes that the caller could read when the call was admitted; () means all
     origin: bytes = b""  # who has sent a write, if calls are checked
+    flags: int = 0  # of its frame
     missing: MissingCurrencies | None = None  # the payments of a write that were kept out of the log
+
+    @property
+    def is_background(self) -> bool:
+        return bool(self.flags & FLAG_BACKGROUND)
 
     def check_rights(self) -> Refusal | None:
         """Return why the caller may not have the answer, or None. Its rights may have been revoked meanwhile."""

@@ -5,7 +5,8 @@ brings (shipper/following.py). So its log equals the archive's, index by index.
 
 The gate (backup_gate.py) parks each fresh call until the shipper has read the archive to its end. A read then runs as
 usual. A write is tried as a dry run. If that records nothing, as with a repeated id, the dry run's outcome is the
-answer. Otherwise the write is parked again, and waits until the shipper has taken the archive over.
+answer. Otherwise the write is parked again, and waits until the shipper has taken the archive over. But a write of
+the outbox's worker is refused, because all instances find its entry in their common database.
 """
 
 from typing import Final, Protocol
@@ -26,7 +27,7 @@ from bankd.server.node.replica_driver.backup_mode import BackupMode
 from bankd.server.node.replica_driver.calls import PendingCall, ResumedCall
 from bankd.server.node.replica_driver.loop import ReplicaLoop
 from bankd.types import LogIndex, Stale
-from bankd.values.backup_tickets import FollowArchive
+from bankd.values.backup_tickets import STANDBY, FollowArchive
 from bankd.values.copies import evolve
 from bankd.wire.reads import Read
 from bankd.wire.requests import Write
@@ -34,6 +35,7 @@ from bankd.wire.requests import Write
 _CANNOT_FOLLOW: Final = Refusal(
     Code.FAILED_PRECONDITION, "CANNOT_FOLLOW", "these entries do not continue the log of this start of the node"
 )
+_LEFT_TO_OWNER: Final = Refusal(Code.UNAVAILABLE, STANDBY, "another instance owns the archive; nothing was written")
 
 
 class Node(Protocol):
@@ -109,6 +111,8 @@ class Standby:
             assert isinstance(result.answer, DryRunDone), "a standby only tries a write"
             if not result.answer.is_write:
                 result = _outcome_of(result.answer)
+            elif call.is_background:
+                result = _LEFT_TO_OWNER
             elif node.replica.no_room is not None:  # A claim would only stall the owner.
                 result = node.replica.no_room
             else:
@@ -127,10 +131,10 @@ class Standby:
         node = self._node
         if not (isinstance(result, ReadDone) and isinstance(result.answer, LogPage)):
             return result
-        mode = node.backup_mode
+        mode, gate = node.backup_mode, node.backup_gate
         instance = self._instance if mode.takes_turns else 0
-        page = evolve(result.answer, instance=instance, standing=node.backup_gate.standing, archive=mode.main_archive)
-        return evolve(result, answer=page)
+        page = evolve(result.answer, instance=instance, standing=gate.standing, archive=mode.main_archive)
+        return evolve(result, answer=evolve(page, called_ns=gate.called_ns))
 
     def follow(self, call: PendingCall, request: FollowArchive) -> None:
         """Take a call of FollowArchive."""

@@ -42,7 +42,7 @@ class Node:
         self.ran.append(call)
 
     def call(self, request):
-        return SimpleNamespace(request=request, deadline_ns=10**15, result=None)
+        return SimpleNamespace(request=request, deadline_ns=10**15, result=None, is_background=False)
 
     def hold(self, request):
         self.applied_index += request is WRITE
