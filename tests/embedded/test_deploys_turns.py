@@ -17,6 +17,8 @@ from sqlalchemy.orm import sessionmaker
 
 from bankd import Stale, TransferRequest, legs, open_bank
 from bankd.client.toolkit.reads import read_log
+from bankd.embedded import backup
+from bankd.embedded.shipping import Shipping
 from bankd.errors import ArchiveUnreachable, BankError, BankReplaced, OutcomeUnknown, Unavailable
 from bankd.server.node.replica_driver.backup_gate import BackupGate
 from bankd.shipper import bases, core, following, ownership
@@ -139,6 +141,24 @@ def test_standby_whose_clock_is_ahead_neither_takes_the_bank_nor_expires_a_hold(
     instances.kill("old")
     monkeypatch.setattr(following, "SILENT_S", -1)  # The store's own clock now shows that the owner is gone.
     assert new.get_balance("ann").held == 5
+
+
+@long
+@pytest.mark.parametrize("kind", KINDS[:2])
+def test_standby_closes_without_waiting_for_its_timeout_while_the_owner_pays(instances, monkeypatch):
+    old, real, results = instances.start_first(), Shipping.release, []
+    instances.start("new")
+
+    def pay_and_release(*arguments):
+        pay(old)
+        results.append(real(*arguments))
+        return results[-1]
+
+    with monkeypatch.context() as patch:
+        patch.setattr(Shipping, "release", pay_and_release)
+        patch.setattr(backup, "FINISH_S", GIVE_UP_S)
+        instances.close("new")
+    assert results == [True]
 
 
 @long
