@@ -43,6 +43,7 @@ SLOW_FOR_S: Final = 60.0  # how long a store counts as slow after a response tha
 LARGE_PUT_BYTES: Final = 1 << 20
 SLOW_BYTES_PER_S: Final = 100_000
 LARGE_PUT_TIMEOUT_S_MAX: Final = 120.0
+CONNECTIONS_KEPT: Final = 32  # Each job of a shipper sends several requests at once. urllib3 warns of any beyond these.
 TRIES: Final = 3  # attempts for each request; a `Patience` allows more
 # The pause between two tries grows by this, up to the maximum, and jitter shortens it by up to a quarter. So the tries
 # outlast a second, which they must for a store that takes one write a second for each name, as Cloudflare's does.
@@ -290,6 +291,7 @@ def _new_client(silence_s: float) -> Any:
     config = Config(
         connect_timeout=CONNECT_S,
         read_timeout=silence_s,
+        max_pool_connections=CONNECTIONS_KEPT,
         retries={"mode": "standard", "total_max_attempts": 1},
         request_checksum_calculation="when_required",
         response_checksum_validation="when_required",  # Each object of an archive has its own checksum.
