@@ -24,7 +24,7 @@ a write's takeover, or hasten it. Reads must not disturb an owner whatever the c
 Instances are ordered by their first write (`Owner.rank`). A newer one may always take the bank from an older one. An
 older one is *replaced* while the newer one is the KEEPER: at first, and again once that has had to take the bank back.
 In between, the older one's next write takes the bank, because the traffic may have been switched back to it.
-The writes of an outbox's worker show no traffic: they claim nothing, and keep no instance out (standby.py).
+The writes of an outbox's worker show no traffic: they claim nothing, and do not prolong a KEEPER's time (standby.py).
 """
 
 from enum import Enum, auto

@@ -69,11 +69,11 @@ def test_worker_of_a_standby_leaves_a_backlog_to_the_owner(instances, sessions):
 
     def send_slowly(number):
         if not number % period:
-            of_owner.send(orders[number // period - 1])
+            of_owner.send(orders[-(number // period)])  # The first entry waits longest.
 
     outbox_with(new, sessions).run(stop=Steps(len(orders) * period, send_slowly))
     pay(old, "last")  # This fails if the standby has paid.
-    assert paid_ids(old) == ["first", *orders, "last"]
+    assert paid_ids(old) == ["first", *reversed(orders), "last"]
 
 
 @long

@@ -13,6 +13,7 @@ from contextvars import ContextVar
 from itertools import chain
 from typing import Any, Final, cast
 
+from bankd.base.system.signal_errors import raise_if_from_signal_handler
 from bankd.client.account_results import Account
 from bankd.client.core import calls
 from bankd.client.core.batches import USUAL_PACE, BatchRow, Pace
@@ -61,6 +62,7 @@ async def _send_in_background[T](client: Client, row: BatchRow[T], limit_s: floa
     except InvalidArgument:
         raise
     except BankError as error:
+        raise_if_from_signal_handler(error)
         return batch.failed(error)[0]
 
 

@@ -34,7 +34,7 @@ ROUNDS_MAX: Final = 10  # of one `flush`; handlers or other processes may add en
 WATCH_S: Final = 30.0  # The watchdog's interval. A task that is still running after a whole interval is logged.
 
 # A standby refuses the worker's new writes, which would take the bank from the instance that has the traffic. If the
-# same entry is still the first to be refused after so many steps, no other instance sends it, and the worker insists.
+# same entry is refused for so many steps, in which no other instance records a payment, the worker insists.
 STANDBY_STEPS: Final = 10
 
 # Each transaction of `run` begins with this statement, which sets timeouts for that transaction only. An entry whose
@@ -173,7 +173,7 @@ class Worker[S]:
     _is_stopped: Callable[[], bool]
     _pauses: dict[str, _Pause] = attrs.field(factory=dict)
     _suspects: Suspects = attrs.field(factory=Suspects)
-    _refused_id: str | None = None  # the entry that a standby has refused in the last step
+    _refused: tuple[str, int] | None = None  # the id that a standby has refused in the last step, and the last payment
     _refused_steps: int = 0  # for how many steps it has; negative after an outage
     _has_started: bool = False
     _check_at_s: float = 0.0  # when the next check is due, by the monotonic clock
@@ -237,7 +237,7 @@ class Worker[S]:
             self._pause(entry)
             sender.entries.database.recover()  # The handler may have met a dead connection, even to another database.
 
-        refused_id, self._refused_id = self._refused_id, None
+        refused, self._refused = self._refused, None
         steps, self._refused_steps = self._refused_steps, -int(RETRY_S_MAX / POLL_S)  # Other workers back off, too.
         try:
             unfinished = await flush(sender, self._is_due, on_failure)
@@ -246,8 +246,9 @@ class Worker[S]:
         except Pending as error:
             if error.reason != STANDBY:
                 raise
-            self._refused_id = error.metadata["client_tx_id"]
-            self._refused_steps = (steps if self._refused_id == refused_id else min(steps, 0)) + 1
+            last_payment = await sender.entries.last_payment()
+            self._refused = error.metadata["client_tx_id"], 0 if last_payment is None else last_payment.paid_index
+            self._refused_steps = (steps if self._refused == refused else min(steps, 0)) + 1
             return
         self._refused_steps = 0
         self._pauses = {tx_id: pause for tx_id, pause in self._pauses.items() if tx_id in unfinished}
