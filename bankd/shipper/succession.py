@@ -6,7 +6,7 @@ The first row that fits decides:
 |-----------------------------------------------------|----------------------------------------------------------|
 | is kept out by a newer one (`Holder.KEEPER`)        | none yet: it is replaced                                 |
 | has a prefix of the head's log                      | follow the log, or fetch the bank if that is shorter     |
-| has the head's whole log and more, and nobody owns  | no way: it ships the rest, as any shipper does           |
+| can ship the rest of its log, and nobody owns       | no way: it does so, as any shipper does                  |
 | has no acknowledged write that the archive lacks    | fetch the bank, once an arriving owner has paid or died  |
 | any other                                           | no way: verdict.py decides                               |
 
@@ -20,12 +20,12 @@ import attrs
 
 from bankd.errors import ArchiveDamaged, BankReplaced
 from bankd.shipper.bases import INSTANCE_OBJECTS
-from bankd.shipper.comparison import HAD_STATE, ArchiveComparison
+from bankd.shipper.comparison import ArchiveComparison, Relation, relation_of
 from bankd.shipper.descent import can_restore, lacks_last_upload
 from bankd.shipper.notes import Notes, Position
 from bankd.shipper.ownership import Holder, holder_of, replaced_by
 from bankd.shipper.source import NO_ENTRIES, LogSource
-from bankd.shipper.verdict import Row, Verdict
+from bankd.shipper.verdict import Verdict
 from bankd.storage.archive import objects
 from bankd.storage.archive.catalog import Catalog
 from bankd.storage.archive.objects import Point
@@ -74,10 +74,12 @@ def find_way(
     next_name = objects.log_name(head.number, head.next_object)
     if page.applied_index > last.end.index and (yield from catalog.has(next_name)):
         return Way()  # The head has grown since it was read, and another shipper of this folder may be following it.
-    # Without proof that it has the head's writes, a folder that went on from its own log would make a fork.
-    was_owner = head.owner is not None and head.owner.id == tenure.id and page.applied_index >= last.end.index
-    is_own_log = was_owner and comparison.row_of(head) is not Row.NO_STAMP
-    if holder in (Holder.NOBODY, Holder.SILENT) and (is_own_log or comparison.relations[head.number] in HAD_STATE):
+    if comparison.relations[head.number] is Relation.DIFFERS and page.applied_index > last.end.index:
+        page = yield from io_step(partial(source.read_log, last.end.index))
+        if relation_of(last.end, page) is Relation.CONTINUES:
+            return Way()  # Another shipper of this folder has given the node those entries since the comparison.
+    # A folder that cannot ship the rest would begin a new timeline, so it fetches the bank if that loses nothing.
+    if holder in (Holder.NOBODY, Holder.SILENT) and comparison.relations[head.number] is Relation.CONTINUES:
         return None
     if not can_fetch or not (yield from _loses_nothing(catalog, notes, comparison, head)):
         return None
@@ -92,8 +94,8 @@ def _head_of_other(comparison: ArchiveComparison, notes: Notes) -> Timeline | No
     if head.generation != comparison.generation or head.is_sealed or head.damages or head.start is None:
         return None
     # An instance that has outrun a busy owner with its claim lacks the objects before that claim.
-    is_own = head.owner is not None and head.owner.id == comparison.instance and comparison.now.index >= head.end.index
-    if is_own or not is_continuable(head):
+    is_behind = comparison.relations[head.number] is Relation.DIFFERS
+    if (head.owner is not None and head.owner.id == comparison.instance and not is_behind) or not is_continuable(head):
         return None
     if _is_set_back_again(comparison, head):
         return None

@@ -342,7 +342,7 @@ class Shop:
         archive = Archive(self._archive)
         checked = archive.check(replay=True)
         assert (checked.faults, checked.warnings) == ((), ())
-        assert len(ends(self._archive)) == 1
+        assert len(ends(self._archive)) == 1, archive.list()
         archive.restore(self._place / "last")
         with open_bank(self._place / "last", timeout_s=GIVE_UP_S) as bank:
             self.books.assert_kept(list(bank.iter_transfers("bob")))
