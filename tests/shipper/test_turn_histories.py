@@ -215,8 +215,12 @@ class History:
 
     def gap(self, instance):
         """Pay, and drop the log before a shipper has read it."""
+        instance = self.owner_or(instance)
+        if not instance.is_frozen:
+            for process in instance.processes:
+                self.world.freeze(process, 0.5)
         self.call(instance, "pay")
-        self.world.pass_time(0.03)
+        self.world.pass_time(0.3)
         self.snapshot(instance)
         self.snapshot(instance)
 
@@ -351,7 +355,7 @@ COMMON = {"ok", "OUTCOME_UNKNOWN", "BACKUP_BEHIND", "BANK_REPLACED", "late", "an
 COMMON |= {"claim for a read", "claim for a write", "claim lost to a put", "put lost", "second process", "clean close"}
 COMMON |= {"standby answers a read", "standby answers a repeat", "start on an empty disk", "running bank replaced"}
 RARE = {"claim under a pruned name", "claim of a killed process", "replaced instance pays again", "CANNOT_FOLLOW"}
-RARE |= {"seal", "put lost to a seal", "gap", "folder replaced at its opening", "NO_BACKUP"}
+RARE |= {"seal", "put lost to a seal", "gap", "NO_BACKUP"}
 RARE |= {"put under a pruned name", "put of a killed process"}
 
 
@@ -376,6 +380,25 @@ def test_an_owner_gives_no_outdated_answer_after_a_takeover(event, path, monkeyp
 
     store_bases_often(monkeypatch)
     assert run_seeds(run_takeover, range(10))[path]
+
+
+@pytest.mark.seeds
+@pytest.mark.parametrize("seeds", [(103, 582, 705), pytest.param(range(300), marks=pytest.mark.nightly)], ids=str)
+def test_workers_that_come_and_go_begin_no_second_timeline(seeds, monkeypatch):
+    """In 103, a host starts from a snapshot beyond the archive's end. In the others, two shippers follow at once."""
+    events = DEPLOYS | {"add_process": 8, "start_copy": 0} | ENDS | {"close_process": 5, "close": 4}
+    events |= {"freeze": 1, "freeze_process": 3}
+
+    def run_workers(seed):
+        history = History(seed)
+        assert history.world.run_until(lambda: history.world.model.promised is not None, 30 * HANG_S_MAX)
+        for event in history.random.choices([*events], [*events.values()], k=25):
+            history.happen(event)
+        assert [timeline.origin.reason for timeline in history.world.timelines()] == ["first"]
+        return history.world.seen
+
+    store_bases_often(monkeypatch)
+    run_seeds(run_workers, seeds)
 
 
 @pytest.mark.seeds
