@@ -180,6 +180,8 @@ class FolderNotes(ProcessNotes):
         )
 
     def has_no_early_answer(self) -> bool:
+        if files.read_served(self.lock_path) is not None:  # A shipper on the network does not note what it has stored.
+            return False
         # Only the number of the present start is proof. A start that ignores the marker leaves it as it was.
         return 0 < awaited_archive.read_clean_start(self.lock_path) == self._host_start()
 

@@ -6,7 +6,7 @@ The first row that fits decides:
 |-----------------------------------------------------|----------------------------------------------------------|
 | is kept out by a newer one (`Holder.KEEPER`)        | none yet: it is replaced                                 |
 | has a prefix of the head's log                      | follow the log, or fetch the bank if that is shorter     |
-| can ship the rest of its log, and nobody owns       | no way: it does so, as any shipper does                  |
+| has the head's whole log and more, and nobody owns  | no way: it ships the rest, as any shipper does           |
 | has no acknowledged write that the archive lacks    | fetch the bank, once an arriving owner has paid or died  |
 | any other                                           | no way: verdict.py decides                               |
 
@@ -78,8 +78,9 @@ def find_way(
         page = yield from io_step(partial(source.read_log, last.end.index))
         if relation_of(last.end, page) is Relation.CONTINUES:
             return Way()  # Another shipper of this folder has given the node those entries since the comparison.
-    # A folder that cannot ship the rest would begin a new timeline, so it fetches the bank if that loses nothing.
-    if holder in (Holder.NOBODY, Holder.SILENT) and comparison.relations[head.number] is Relation.CONTINUES:
+    # Such a folder is never overwritten, even if it must begin a timeline with a gap. The archive may be an older copy.
+    is_ahead = comparison.relations[head.number] is not Relation.DIFFERS and comparison.is_proven(head)
+    if holder in (Holder.NOBODY, Holder.SILENT) and is_ahead:
         return None
     if not can_fetch or not (yield from _loses_nothing(catalog, notes, comparison, head)):
         return None

@@ -17,6 +17,7 @@ from bankd.shipper import bases, succession
 from bankd.storage.archive.location import open_catalog
 from bankd.storage.files.disk import OsDisk
 from bankd.storage.files.file_names import FETCHED, HISTORY, META
+from bankd.storage.files.shipper_files import note_served
 from bankd.storage.install_data_dir import read_identity
 from bankd.storage.replica.jobs import run_steps
 from tests.embedded.deploys import files_of, for_each_kind, paid_ids
@@ -330,6 +331,28 @@ def test_write_that_an_older_copy_of_the_archive_lacks_is_never_overwritten(inst
     if case == "pruned":
         Archive(instances.archive).prune(keep=timedelta(milliseconds=1))
     assert_is_kept(instances, "first", "only here")
+
+
+@long
+@pytest.mark.parametrize("case", ["power loss", "served and continued"])
+def test_write_that_neither_the_archive_nor_the_notes_know_is_never_overwritten(instances, case):
+    instances.start_first()
+    instances.close("old")
+    shutil.copytree(instances.archive, instances.place / "older copy")
+    [position] = (instances.place / "old").glob("*.position")
+    outdated = position.read_bytes()
+    pay(old := instances.start("old"), "only here")
+    old.cluster.snapshot()
+    instances.close("old")
+    position.write_bytes(outdated)
+    shutil.rmtree(instances.archive)
+    (instances.place / "older copy").rename(instances.archive)
+    if case == "power loss":
+        assert paid_ids(instances.start("old")) == ["first", "only here"]
+    else:
+        note_served(position.with_suffix(""), 1)
+        instances.run("new", "second")
+        assert_is_kept(instances, "first", "only here")
 
 
 @long

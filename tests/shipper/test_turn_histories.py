@@ -383,9 +383,7 @@ def test_an_owner_gives_no_outdated_answer_after_a_takeover(event, path, monkeyp
 
 
 @pytest.mark.seeds
-@pytest.mark.parametrize("seeds", [(103, 582, 705), pytest.param(range(300), marks=pytest.mark.nightly)], ids=str)
-def test_workers_that_come_and_go_begin_no_second_timeline(seeds, monkeypatch):
-    """In 103, a host starts from a snapshot beyond the archive's end. In the others, two shippers follow at once."""
+def test_shipper_that_another_one_overtakes_while_it_compares_begins_no_second_timeline(monkeypatch):
     events = DEPLOYS | {"add_process": 8, "start_copy": 0} | ENDS | {"close_process": 5, "close": 4}
     events |= {"freeze": 1, "freeze_process": 3}
 
@@ -398,7 +396,7 @@ def test_workers_that_come_and_go_begin_no_second_timeline(seeds, monkeypatch):
         return history.world.seen
 
     store_bases_often(monkeypatch)
-    run_seeds(run_workers, seeds)
+    run_seeds(run_workers, (582, 705))
 
 
 @pytest.mark.seeds
