@@ -355,7 +355,7 @@ COMMON = {"ok", "OUTCOME_UNKNOWN", "BACKUP_BEHIND", "BANK_REPLACED", "late", "an
 COMMON |= {"claim for a read", "claim for a write", "claim lost to a put", "put lost", "second process", "clean close"}
 COMMON |= {"standby answers a read", "standby answers a repeat", "start on an empty disk", "running bank replaced"}
 RARE = {"claim under a pruned name", "claim of a killed process", "replaced instance pays again", "CANNOT_FOLLOW"}
-RARE |= {"seal", "put lost to a seal", "gap", "NO_BACKUP"}
+RARE |= {"seal", "put lost to a seal", "gap", "folder replaced at its opening", "NO_BACKUP"}
 RARE |= {"put under a pruned name", "put of a killed process"}
 
 
