@@ -408,7 +408,7 @@ class Joiner:
         )
         if not (yield from self._catalog.create(objects.origin_name(number), objects.encode(origin))):
             return None
-        if number == 1:
+        if number == 1 and not comparison.folder:
             self.archive_began_ns = start.seen_ns
         if reason in _CAUSES and not self._must_repair:
             where = f"timeline {number} of {self._catalog.store.location}"
