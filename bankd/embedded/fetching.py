@@ -304,8 +304,8 @@ def _head_of(catalog: Catalog) -> Timeline:
 
 
 def _restore_advice(catalog: Catalog) -> str:
-    location = shell_word(catalog.store.location)
-    return f"make sure that the bank runs nowhere else, and run `bankd restore {location} FOLDER`"
+    command = f"bankd restore {shell_word(catalog.store.location)} FOLDER"
+    return f"make sure that the bank runs nowhere else, and run `{command}`"
 
 
 def _identity(config: Config, cluster_id: ClusterId) -> Identity:
