@@ -9,6 +9,7 @@ import trio
 from bankd.client import BankClient, RetryPolicy, SyncBankClient, TransferRequest
 from bankd.errors import BankError, Exit, OutcomeUnknown, Overloaded
 from bankd.local import LocalCluster
+from bankd.server.process.memory import PAGE_BYTES
 from tests.faults.processes import episode
 from tests.faults.processes.harness.clusters import (
     N1,
@@ -33,7 +34,15 @@ RESIDENT_BYTES_MAX = 400 * 1024 * 1024  # of a node; at rest one has 60 MiB
 
 BATCHES_MAX = 200
 BATCH = 2000
-MEMORY = "108MiB"  # a new node uses 60 MiB, and refuses writes from 72 MiB on
+
+
+@pytest.fixture
+def memory(tmp_path):
+    """A limit under which a node refuses writes once it has grown by 12 MiB. A new one uses 60 to 80 MiB."""
+    with LocalCluster(tmp_path / "measured", nodes=1, settings=SETTINGS) as cluster:
+        cluster.start()
+        resident_pages = int(Path(f"/proc/{cluster.nodes[N1].pid}/statm").read_text().split()[1])
+    return f"{((resident_pages * PAGE_BYTES >> 20) + 12) * 3 // 2}MiB"
 
 
 def test_nodes_killed_together_under_load_come_back_with_every_acknowledged_transfer(cluster):  # P01, D20
@@ -75,8 +84,8 @@ def test_only_node_with_a_failing_disk_acknowledges_nothing_and_keeps_what_it_di
             assert client.get_balance("acct1").balance == 1110
 
 
-def test_node_that_runs_out_of_memory_refuses_writes_and_starts_again_with_what_it_has(tmp_path):  # K13
-    settings = {**SETTINGS, "limits": f'memory = "{MEMORY}"'}
+def test_node_that_runs_out_of_memory_refuses_writes_and_starts_again_with_what_it_has(tmp_path, memory):  # K13
+    settings = {**SETTINGS, "limits": f'memory = "{memory}"'}
     once = RetryPolicy(tries_max=1)
     with LocalCluster(tmp_path, nodes=1, settings=settings) as cluster:
         cluster.start()
@@ -95,19 +104,21 @@ def test_node_that_runs_out_of_memory_refuses_writes_and_starts_again_with_what_
         with cluster.client() as client:
             assert client.get_balance("acct1").balance == balance
         assert cluster.nodes[N1].terminate() == Exit.OK
-        edit(cluster.nodes[N1], MEMORY, "1GiB")
+        edit(cluster.nodes[N1], memory, "1GiB")
         cluster.start()
         with cluster.client() as client:
             client.transfer("acct1", "acct0", 1)
 
 
 @pytest.mark.nightly
-def test_follower_that_runs_out_of_memory_starts_again_with_what_it_has_and_catches_up_with_more(tmp_path):  # K13
+def test_follower_that_runs_out_of_memory_starts_again_with_what_it_has_and_catches_up_with_more(
+    tmp_path, memory
+):  # K13
     storage = f"{SETTINGS['storage']}\nsnapshot_every = 20"  # the others soon have no entries for it any more
     with LocalCluster(tmp_path, settings={**SETTINGS, "storage": storage}) as cluster:
         small = cluster.nodes[N3]
         with small.config_path.open("a") as config:
-            config.write(f'\n[limits]\nmemory = "{MEMORY}"\n')
+            config.write(f'\n[limits]\nmemory = "{memory}"\n')
         cluster.start()
         with cluster.client(timeout_s=GIVE_UP_S) as client:
             open_accounts(client)
@@ -122,7 +133,7 @@ def test_follower_that_runs_out_of_memory_starts_again_with_what_it_has_and_catc
         assert small.terminate() == Exit.OK
         start_missing(cluster)
         assert small.terminate() == Exit.OK
-        edit(small, MEMORY, "1GiB")
+        edit(small, memory, "1GiB")
         start_missing(cluster)
         cluster.wait_ready(N3)
 
