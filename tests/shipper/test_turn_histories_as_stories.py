@@ -3,7 +3,7 @@
 import pytest
 
 from bankd.shipper import succession
-from tests.shipper.test_turn_histories import History, store_bases_often
+from tests.shipper.turn_history import History, store_bases_often
 from tests.shipper.turn_world import Payment
 
 SLEEP_S = 20
