@@ -91,14 +91,18 @@ def test_archive_is_restored_and_the_new_bank_replaces_the_old_folder(name, tmp_
     with opened("new", ARCHIVE) as bank:
         pay(bank, "second")
     with pytest.raises(BankReplaced):
-        run("bank", ARCHIVE)
-    assert restored_ids(ARCHIVE, tmp_path) == ["first", "second"]
+        run("bank", ARCHIVE, backup_wait=False)
+    with opened("bank", ARCHIVE) as bank:  # A bank that waits gets the restored one.
+        pay(bank, "third")
+    assert restored_ids(ARCHIVE, tmp_path) == ["first", "second", "third"]
 
 
 @pytest.mark.parametrize("name", BACKUPS)
 def test_outdated_copy_is_refused_until_it_is_kept(name):
     unpack_folder(name, ".")
     with pytest.raises(BankReplaced, match="has writes"):
+        run("outdated", ARCHIVE, backup_wait=False)
+    with pytest.raises(BankReplaced, match=r"has writes|may still be paying"):
         run("outdated", ARCHIVE)
     Archive(ARCHIVE).keep_folder("outdated")
     run("outdated", ARCHIVE)
@@ -111,7 +115,7 @@ def test_folder_that_0_5_0_has_restored_replaces_the_bank():
     unpack_folder("restored-0.5.0", ".")
     opened("restored", ARCHIVE).close()
     with pytest.raises(BankReplaced, match="a restored bank"):
-        run("bank", ARCHIVE)
+        run("bank", ARCHIVE, backup_wait=False)
 
 
 def test_archive_without_stamps_is_not_continued_by_a_copy_that_has_forgotten_its_digests(caplog):

@@ -39,6 +39,8 @@ def test_shippers_of_both_releases_continue_one_timeline(is_node_old, release_0_
                 ship(program)
                 assert ends(archive) == [index + 1]
     with pytest.raises(BankReplaced, match="has written since this folder was restored"):
+        opened(tmp_path / "outdated", archive, backup_wait=False)
+    with pytest.raises(BankReplaced, match="bankd restore"):
         opened(tmp_path / "outdated", archive)
     Archive(archive).restore(tmp_path / "restored")
     with opened(tmp_path / "restored", archive) as bank:
