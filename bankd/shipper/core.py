@@ -234,10 +234,6 @@ class Shipper:
         ticket = 0 if is_in_grace else shipment.stored_ticket  # 0 if no ticket is ready to be confirmed
         must_renew = self._is_renewal_due(shipment, ticket)
         must_put = self._is_put_due(shipment)
-        if not (ticket or must_renew or must_put):
-            if shipment.has_ended:
-                self._drop_shipment()
-            return shipment.has_ended
         # An owner's put after the ticket has shown that no other instance had claimed the archive.
         if shipment.owner is not None and (ticket > shipment.put_for_ticket if ticket else must_renew):
             following = yield from self._summary_after(shipment)
@@ -246,8 +242,10 @@ class Shipper:
                 return True
             if following is not None:  # Another shipper of this folder is ahead, and a claim may follow its objects.
                 ticket, must_renew, must_put = 0, False, bool(shipment.buffer.size_bytes)
-                if not must_put:
-                    return False
+        if not (ticket or must_renew or must_put):
+            if shipment.has_ended:
+                self._drop_shipment()
+            return shipment.has_ended
         if not (yield from self._verify_timeline(shipment, ticket, must_renew=must_renew, must_put=must_put)):
             self._drop_shipment()
             return True

@@ -3,6 +3,7 @@
 import pytest
 
 from bankd.shipper import succession
+from bankd.shipper.ownership import RENEW_S
 from tests.shipper.turn_history import History, store_bases_often
 from tests.shipper.turn_world import Payment
 
@@ -168,3 +169,20 @@ def test_two_standbys_with_an_overdue_expiry_do_not_claim_from_each_other_foreve
         world.pass_time(0.2)
     assert len(world.claims) == 1
     assert not any(world.holds_of(reader.folder.bank) for reader in readers)
+
+
+def test_a_worker_that_once_stood_in_for_the_shipper_goes_on_two_hosts_later(story):
+    world, instance = story.world, story.first
+    for _ in range(2):
+        instance.add_process()
+        world.pass_time(2)
+    first, second, third = instance.processes
+    world.freeze(first, 4)
+    story.pay(instance)
+    world.pass_time(4)
+    assert third.core.shipment is not None
+    story.pay(instance, times=2)
+    world.pass_time(RENEW_S)
+    for host in first, second:
+        instance.kill_process(host)
+        story.pay(instance)
