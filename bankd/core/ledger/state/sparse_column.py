@@ -6,15 +6,17 @@ has one such column for each optional field in use.
 
 from array import array
 from bisect import bisect_left
-from collections.abc import Callable, Iterator, Mapping, MutableSequence
+from collections.abc import Callable, Iterator, Mapping
 from functools import lru_cache
-from itertools import compress, repeat
+from itertools import chain, compress, repeat
 from operator import eq
 from typing import Any, Final
 
 from bankd.core.columns import Column, Kind
+from bankd.core.ledger.state.text_list import TextList
 
 SHARED_MAX: Final = 4096  # this many recent values are shared; a rarer one takes memory for each row or account
+SEARCHED_AT_ONCE: Final = 1024  # values; a search holds no more texts uncompressed
 
 
 @lru_cache(maxsize=SHARED_MAX, typed=True)
@@ -32,7 +34,8 @@ class SparseColumn:
     def __init__(self, column: Column) -> None:
         self.rows = array("Q")
         # In an array a number takes 8 bytes, and in a list 40.
-        self.values: MutableSequence[Any] = array("q") if column.kind in (Kind.NUMBER, Kind.SIGNED, Kind.TIME) else []
+        is_number = column.kind in (Kind.NUMBER, Kind.SIGNED, Kind.TIME)
+        self.values: Any = array("q") if is_number else [] if column.kind is Kind.FLAG else TextList()
         self._repeats = column.repeats  # Equal values are common in this column, so they are interned.
         self._forgotten = 0  # how many leading values `forget` has evicted, but not deleted yet
 
@@ -43,8 +46,8 @@ class SparseColumn:
 
     def block(self, begin: int, end: int) -> dict[int, Any]:
         """Return the values of the rows in `range(begin, end)`, keyed by their offset from `begin`."""
-        positions = range(bisect_left(self.rows, begin), bisect_left(self.rows, end))
-        return {self.rows[position] - begin: self.values[position] for position in positions}
+        span = slice(bisect_left(self.rows, begin), bisect_left(self.rows, end))
+        return dict(zip([row - begin for row in self.rows[span]], self.values[span], strict=True))
 
     def rows_with(self, value: Any, rows: range, test: Callable[[Any, Any], bool] = eq) -> Iterator[int]:
         """Yield those of these rows for which `test(their value, value)` holds. All must still be in memory.
@@ -53,16 +56,17 @@ class SparseColumn:
         """
         direction = rows.step  # 1 or -1, so `[::direction]` reverses a sequence only if the rows descend
         ascending = rows[::direction]
-        span = slice(bisect_left(self.rows, ascending.start), bisect_left(self.rows, ascending.stop))
-        candidates = self.rows[span][::direction]
-        passes_test = map(test, self.values[span][::direction], repeat(value))
-        return compress(candidates, passes_test)
+        begin, end = bisect_left(self.rows, ascending.start), bisect_left(self.rows, ascending.stop)
+        starts = range(begin, end, SEARCHED_AT_ONCE)[::direction]
+        pieces = (self.values[start : min(start + SEARCHED_AT_ONCE, end)][::direction] for start in starts)
+        passes_test = map(test, chain.from_iterable(pieces), repeat(value))
+        return compress(self.rows[begin:end][::direction], passes_test)
 
     def forget(self, end: int) -> None:
         """Forget the values before row `end`."""
         stop = bisect_left(self.rows, end, self._forgotten)
-        if isinstance(self.values, list):
-            self.values[self._forgotten : stop] = [None] * (stop - self._forgotten)
+        if isinstance(self.values, TextList):
+            self.values.forget(stop)
         self._forgotten = stop
         if 2 * stop >= len(self.rows):  # Deleting moves all later values, so it waits until half are forgotten.
             del self.rows[:stop], self.values[:stop]

@@ -173,7 +173,7 @@ class Transfers:
     @property
     def reversal_count(self) -> int:
         """The number of reversals that are in memory, whatever their outcome."""
-        return len(self._optional["reverses"].values) if "reverses" in self._optional else 0
+        return len(self._optional["reverses"].rows) if "reverses" in self._optional else 0
 
     @property
     def columns(self) -> Collection[str]:
