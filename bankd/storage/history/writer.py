@@ -53,6 +53,10 @@ class HistoryWriter:
         self._pages.add(page.data, page.account, page.row)
         self._encoded.append(page.data)
 
+    @property
+    def unwritten_bytes(self) -> int:
+        return sum(map(len, self._encoded))
+
     def flush(self) -> None:
         """Write what was encoded."""
         data = b"".join(self._encoded)

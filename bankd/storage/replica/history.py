@@ -42,7 +42,7 @@ from bankd.types import Report, no_report
 from bankd.values import late_numpy as np
 
 PAGES_STEP: Final = 8  # pages of the account table that are encoded in one step of a millisecond
-BLOCKS_STEP: Final = 256  # written at once: 5 MB, or more with memos
+WRITTEN_BYTES_STEP: Final = 4 << 20  # Encoded blocks wait in memory until they have this size.
 
 Written = tuple[HistoryFile, TableBuilder]  # a new file, and its ids
 
@@ -147,10 +147,10 @@ def _write_file(
 
 
 def _encode_transfers(state: FrozenState, rows: range, table: AccountTable, writer: HistoryWriter) -> Work[None]:
-    for count, (begin, end) in enumerate(_blocks(rows), 1):
+    for begin, end in _blocks(rows):
         writer.encode(state.entry_rows(begin, end), state.transfer_rows(begin, end))
         yield None
-        if count % BLOCKS_STEP == 0:
+        if writer.unwritten_bytes >= WRITTEN_BYTES_STEP:
             yield from io_step(writer.flush)
     # Encode the pages on the event loop. In a thread, each of the many small numpy calls would wait for the GIL.
     for count, page in enumerate(table.pages, 1):

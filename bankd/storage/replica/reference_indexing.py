@@ -105,17 +105,21 @@ class ReferenceIndexer:
     def _index_file(self, file: HistoryFile) -> Work[None]:
         """Build the segment of one history file. Skip its blocks if it is known to have no reference or label."""
         reader = yield from io_step(partial(self._store.reader, file))
-        records = list[Records]()
+        tables = [table_of([])]  # A segment needs at least one source.
         rows = range(reader.first_row, reader.end_row)
         step_starts: Sequence[int] = () if file in self._store.without_references else rows[:: BLOCKS_STEP * ROWS_MAX]
         for row in step_starts:
+            records = list[Records]()
             for block in (yield from io_step(partial(reader.blocks_from, row, BLOCKS_STEP))):
                 if isinstance(block, HistoryBlock) and not block.optional.keys().isdisjoint(KEY_COLUMNS):
                     records.append(records_of(block))
                     yield None  # Let the node's other work run.
-        table = yield from io_step(partial(table_of, records))
-        contents = Contents((file,), rows.start, rows.stop, records=len(table.ids), greatest="", of_references=True)
-        draft = yield from self._begin(contents, [table])
+            # Sort each step alone. With 16 labels on each row, sorting the whole file would take 200 MB at once.
+            if records:
+                tables.append((yield from io_step(partial(table_of, records))))
+        count = sum(len(table.ids) for table in tables)
+        contents = Contents((file,), rows.start, rows.stop, records=count, greatest="", of_references=True)
+        draft = yield from self._begin(contents, tables)
         self.index.add((yield from draft.finish()))
 
     def _merge(self, group: Sequence[HistoryFile]) -> Work[None]:

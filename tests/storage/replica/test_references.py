@@ -40,6 +40,7 @@ EDGES = [0, ROWS_MAX - 1, ROWS_MAX, FILE_ROWS - 1, FILE_ROWS, 2 * FILE_ROWS, FIL
 def small(monkeypatch):
     """Limits that a few thousand rows reach."""
     monkeypatch.setattr(reference_indexing, "MERGED_FILES", 2)
+    monkeypatch.setattr(reference_indexing, "BLOCKS_STEP", 2)
     monkeypatch.setattr(id_segment, "SHARD_BUCKETS", 2)
     monkeypatch.setattr(history_reads, "BLOCKS_MAX", 20)
     monkeypatch.setattr(history, "ROWS_READ_MAX", 110)
