@@ -43,7 +43,7 @@ from bankd.storage.files.disk import Disk
 from bankd.storage.files.file_names import DAMAGED_SUFFIX, LOG_SEGMENT, REFILL, SNAPSHOT, SNAPSHOTS, WAL
 from bankd.storage.files.framed_file import framed, read_framed, read_if_there, replace_file, require_format
 from bankd.storage.files.identity import Identity
-from bankd.storage.log.recovery import LogReader, read_file, segment_names
+from bankd.storage.log.recovery import LogReader, open_segment, segment_names
 from bankd.storage.log.segment import sequence_in
 from bankd.storage.log.state_file import read_state
 from bankd.storage.log.wal import WalOptions, create_log
@@ -161,7 +161,8 @@ def find_end_of_log_set_aside(disk: Disk, directory: Path) -> tuple[Term, LogInd
         names = [name for name in disk.listdir(directory / WAL) if _was_set_aside(name)]
         for name in names:
             path = directory / WAL / name
-            log.read_segment(path.with_suffix(""), read_file(disk, path), is_last=name == names[-1])
+            with open_segment(disk, path) as data:
+                log.read_segment(path.with_suffix(""), data, is_last=name == names[-1])
     return (log.last_term, LogIndex(log.next_index - 1)) if log.entries_read else (Term(0), LogIndex(0))
 
 

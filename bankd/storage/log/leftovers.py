@@ -8,7 +8,7 @@ from pathlib import Path
 
 from bankd.errors import NodeError
 from bankd.storage.files.disk import Disk
-from bankd.storage.log.recovery import LogReader, SegmentEnd, read_file, segment_names
+from bankd.storage.log.recovery import LogReader, SegmentEnd, open_segment, segment_names
 
 
 def segments_before_break(disk: Disk, directory: Path) -> list[str]:
@@ -18,7 +18,8 @@ def segments_before_break(disk: Disk, directory: Path) -> list[str]:
         for name in segment_names(disk, directory):
             # A new reader for each segment checks that segment alone, whichever node it belongs to.
             reader = LogReader(None)
-            reader.read_segment(directory / name, read_file(disk, directory / name), is_last=True)
+            with open_segment(disk, directory / name) as data:
+                reader.read_segment(directory / name, data, is_last=True)
             assert reader.end is not None, "damage was not raised"
             if ends and not _continues(ends[-1], reader.end):
                 return [end.path.name for end in ends]

@@ -34,7 +34,7 @@ Invariant: a batch takes effect completely or not at all, because Raft needs its
 import struct
 from collections.abc import Iterable, Iterator, Sequence
 from enum import IntEnum, unique
-from typing import ClassVar, Final
+from typing import ClassVar, Final, Protocol
 
 from fastcrc.crc32 import iscsi as crc32c
 
@@ -92,6 +92,13 @@ _CONTENT_BYTES: Final = SECTOR_BYTES - 2 * len(EDGE)  # the room for data in one
 DATA_AT: Final = len(EDGE)  # the offset of the header in a batch
 _BACK: Final = SECTOR_BYTES - len(EDGE)  # offset of a sector's back edge
 _ENTRY_TYPES: Final = {int(entry_type): entry_type for entry_type in EntryType}
+
+
+class Sliceable(Protocol):
+    """The bytes of a segment, which need not all be in memory."""
+
+    def __len__(self) -> int: ...
+    def __getitem__(self, span: "slice[int | None, int, None]", /) -> bytes: ...
 
 
 @value_class
@@ -173,20 +180,20 @@ def encode_seal(position: BatchPosition, next_index: LogIndex) -> tuple[bytearra
     return _encode(position, BATCH_HEADER_BYTES + RECORD_HEADER_BYTES, [(next_index, 0, RecordType.SEAL, b"")])
 
 
-def read_header(data: bytes, offset: int) -> BatchHeader | None:
+def read_header(data: Sliceable, offset: int) -> BatchHeader | None:
     """Return the valid batch header at `offset`, or None. This does not check that the header belongs at this place."""
     start = offset + DATA_AT
     if data[offset:start] != EDGE or start + BATCH_HEADER_BYTES > len(data):
         return None
     covered = data[start : start + _BATCH_HEADER.size]
-    (crc,) = _CRC.unpack_from(data, start + _BATCH_HEADER.size)
+    (crc,) = _CRC.unpack(data[start + _BATCH_HEADER.size : start + BATCH_HEADER_BYTES])
     if crc32c(covered) != crc:
         return None
     data_bytes, sector, nonce, number, running_crc = _BATCH_HEADER.unpack(covered)
     return BatchHeader(BatchPosition(nonce, sector, number, running_crc), data_bytes, crc)
 
 
-def read_batch(data: bytes, position: BatchPosition) -> Batch:
+def read_batch(data: Sliceable, position: BatchPosition) -> Batch:
     """Return the batch that belongs at `position` of the segment whose bytes are `data`.
 
     Lengths are checked against the batch, and the batch against the file, before any bytes are sliced.
@@ -220,7 +227,7 @@ def read_batch(data: bytes, position: BatchPosition) -> Batch:
     return Batch(records, size, running_crc)
 
 
-def shown(data: bytes, offset: int) -> str:
+def shown(data: Sliceable, offset: int) -> str:
     """Describe the unexpected bytes at `offset` for an error message."""
     excerpt = data[offset : offset + _SHOWN_BYTES]
     if not excerpt:

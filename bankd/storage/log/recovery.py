@@ -22,8 +22,8 @@ or a vote, their copy (state_file.py) reveals the loss; otherwise only the peers
 log that was restored from an older copy.
 """
 
-from collections.abc import Mapping
-from contextlib import closing
+from collections.abc import Iterator, Mapping
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Final, assert_never
 
@@ -31,9 +31,9 @@ import attrs
 
 from bankd.core.raft.messages import Entry, HardState
 from bankd.errors import DataDirForeign
-from bankd.storage.files.disk import Disk
+from bankd.storage.files.disk import Disk, DiskFile
 from bankd.storage.files.identity import Identity
-from bankd.storage.log.records import SECTOR_BYTES, Base, BatchPosition, Record, Seal
+from bankd.storage.log.records import SECTOR_BYTES, Base, BatchPosition, Record, Seal, Sliceable
 from bankd.storage.log.scan import (
     Corruption,
     Sound,
@@ -56,6 +56,7 @@ from bankd.storage.log.segment import (
 from bankd.types import NO_STARTS, LogIndex, Report, Starts, Term, no_report
 
 FIRST_INDEX: Final = LogIndex(1)
+WINDOW_BYTES: Final = 1 << 20  # how much of a segment is read at once, unless a batch is larger
 
 
 @attrs.frozen
@@ -169,7 +170,7 @@ class LogReader:
         """Whether there is a gap between a snapshot that ends at `covered_index` and the beginning of the log."""
         return self.base_index > covered_index
 
-    def read_segment(self, path: Path, data: bytes, *, is_last: bool) -> None:
+    def read_segment(self, path: Path, data: Sliceable, *, is_last: bool) -> None:
         """Read the next segment: check its name and header, check that it continues the log, and apply its batches.
 
         `is_last` means that no file follows it. During the checks, `self.end` is still the previous segment's end.
@@ -212,9 +213,9 @@ class LogReader:
     def foreign(self, path: Path, owner: Owner) -> None:
         raise DataDirForeign(f"{path} belongs to {owner}, this is {self.owner}: put back its own log")
 
-    def _read_header(self, path: Path, data: bytes) -> SegmentHeader | None:
+    def _read_header(self, path: Path, data: Sliceable) -> SegmentHeader | None:
         try:
-            header, owner = parse_header(data, path)
+            header, owner = parse_header(data[:SECTOR_BYTES], path)
         except HeaderDamaged as damage:
             self.damaged(path, 0, str(damage))
             return None
@@ -240,7 +241,7 @@ class LogReader:
             self.damaged(path, 0, f"{expected}, not at {actual}")
 
     def _read_batches(
-        self, path: Path, data: bytes, header: SegmentHeader | None, first: BatchPosition
+        self, path: Path, data: Sliceable, header: SegmentHeader | None, first: BatchPosition
     ) -> SegmentEnd | None:
         """Apply the batches of one segment, and return its end. Return None if corruption hides the end."""
         position: BatchPosition | None = first
@@ -320,7 +321,7 @@ def read_log(
     report: Report = no_report,
     first_needed: LogIndex = FIRST_INDEX,
 ) -> LogRead:
-    """Read the whole log in `directory`. Holds one segment's bytes in memory, and the entries from `first_needed` on.
+    """Read the whole log in `directory`. Only the entries from `first_needed` on stay in memory.
 
     A snapshot covers the entries up to `covered_index`, so the log need not hold them.
 
@@ -336,10 +337,9 @@ def read_log(
         raise damaged(directory, 0, "at least one segment: a log was begun here")
     for done, name in enumerate(names):
         report("files of the log read", done, len(names))
-        data = read_file(disk, directory / name)
-        log.read_segment(directory / name, data, is_last=name == names[-1])
+        with open_segment(disk, directory / name) as data:
+            log.read_segment(directory / name, data, is_last=name == names[-1])
         sizes[name] = len(data)
-        del data  # free it before the next segment is read
     report("files of the log read", len(names), len(names))
     end = log.end
     assert end is not None, "damage was not raised"
@@ -354,10 +354,29 @@ def read_log(
     return LogRead(log.recovered, end, end.header, log.last_batch, log.unused, sizes)
 
 
-def read_file(disk: Disk, path: Path) -> bytes:
-    """Return a file's whole content."""
+class _FileWindow:
+    """The bytes of a file, of which only a part is in memory. A whole segment may not fit into a small container."""
+
+    def __init__(self, file: DiskFile) -> None:
+        self._file = file
+        self._size = file.size()
+        self._begin, self._window = 0, b""
+
+    def __len__(self) -> int:
+        return self._size
+
+    def __getitem__(self, span: "slice[int | None, int, None]", /) -> bytes:
+        begin, end, _ = span.indices(self._size)
+        if begin < self._begin or end > self._begin + len(self._window):
+            self._begin, self._window = begin, self._file.pread(max(end - begin, WINDOW_BYTES), begin)
+        return self._window[begin - self._begin : end - self._begin]
+
+
+@contextmanager
+def open_segment(disk: Disk, path: Path) -> Iterator[Sliceable]:
+    """Open a segment for reading. Slicing it may raise DiskFailed."""
     with closing(disk.open(path)) as file:
-        return file.pread(file.size(), 0)
+        yield _FileWindow(file)
 
 
 def segment_names(disk: Disk, directory: Path) -> list[str]:

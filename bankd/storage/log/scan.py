@@ -35,6 +35,7 @@ from bankd.storage.log.records import (
     BatchPosition,
     Record,
     Seal,
+    Sliceable,
     edges,
     read_batch,
     read_header,
@@ -85,17 +86,17 @@ class Corruption:
 Found = Sound | TornWrite | Corruption
 
 
-def first_position(data: bytes, header: SegmentHeader) -> BatchPosition:
+def first_position(data: Sliceable, header: SegmentHeader) -> BatchPosition:
     """The position of the first batch in the segment that begins with `header`."""
-    return BatchPosition(header.nonce, sector=1, number=header.first_batch, running_crc=header_crc(data))
+    return BatchPosition(header.nonce, sector=1, number=header.first_batch, running_crc=header_crc(data[:SECTOR_BYTES]))
 
 
-def first_position_without_header(data: bytes) -> BatchPosition | None:
+def first_position_without_header(data: Sliceable) -> BatchPosition | None:
     """Find where to scan a segment whose header is unreadable: at the first batch header that names its own sector."""
     return next(_positions_from(data, 1), None)
 
 
-def _positions_from(data: bytes, first_sector: int) -> Iterator[BatchPosition]:
+def _positions_from(data: Sliceable, first_sector: int) -> Iterator[BatchPosition]:
     """Yield the position of each sound batch header that names its own sector, from this sector on."""
     for sector in range(first_sector, len(data) // SECTOR_BYTES):
         header = read_header(data, sector * SECTOR_BYTES)
@@ -103,7 +104,7 @@ def _positions_from(data: bytes, first_sector: int) -> Iterator[BatchPosition]:
             yield header.position
 
 
-def scan(data: bytes, position: BatchPosition) -> Iterator[Found]:
+def scan(data: Sliceable, position: BatchPosition) -> Iterator[Found]:
     """Yield what a segment holds from `position` on.
 
     The scan ends at the seal, at the zeros after the last batch, or at damage that no intact batch follows.
@@ -128,17 +129,17 @@ def scan(data: bytes, position: BatchPosition) -> Iterator[Found]:
             position = after
 
 
-def is_zero(data: bytes, start: int) -> bool:
+def is_zero(data: Sliceable, start: int) -> bool:
     """Whether all bytes from `start` on are zeros."""
     step = len(_ZEROS)
     return all(_ZEROS.startswith(data[offset : offset + step]) for offset in range(start, len(data), step))
 
 
-def _is_unwritten(data: bytes, offset: int) -> bool:
+def _is_unwritten(data: Sliceable, offset: int) -> bool:
     return not any(data[offset : offset + SECTOR_BYTES]) and is_zero(data, offset)
 
 
-def _explain_damage(data: bytes, position: BatchPosition, damage: BatchDamaged) -> TornWrite | Corruption:
+def _explain_damage(data: Sliceable, position: BatchPosition, damage: BatchDamaged) -> TornWrite | Corruption:
     if (later := later_batch(data, position)) is not None:
         return Corruption(position, str(damage), damage.records, later)
     reason = unfinished(data, position)
@@ -147,7 +148,7 @@ def _explain_damage(data: bytes, position: BatchPosition, damage: BatchDamaged) 
     return TornWrite(position, reason, damage.records)
 
 
-def later_batch(data: bytes, position: BatchPosition) -> BatchPosition | None:
+def later_batch(data: Sliceable, position: BatchPosition) -> BatchPosition | None:
     """Return the position of a sound batch that follows the one at `position` and was written after it, or None."""
     for candidate in _positions_from(data, position.sector + 1):
         if candidate.nonce == position.nonce and candidate.number > position.number:
@@ -155,7 +156,7 @@ def later_batch(data: bytes, position: BatchPosition) -> BatchPosition | None:
     return None
 
 
-def unfinished(data: bytes, position: BatchPosition) -> str | None:
+def unfinished(data: Sliceable, position: BatchPosition) -> str | None:
     """Return the evidence that the batch at `position` is a torn write, or None if it is corrupted.
 
     The caller has made sure that there is no later batch after it.
@@ -169,6 +170,6 @@ def unfinished(data: bytes, position: BatchPosition) -> str | None:
     return None
 
 
-def _has_gap(data: bytes, offset: int, size: int) -> bool:
+def _has_gap(data: Sliceable, offset: int, size: int) -> bool:
     """Whether an edge of these sectors is zero, or lies beyond the end of the file."""
     return offset + size > len(data) or b"\0" in edges(data[offset : offset + size])

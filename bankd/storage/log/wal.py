@@ -52,7 +52,7 @@ from bankd.storage.log.records import (
     encode_seal,
     padded_size,
 )
-from bankd.storage.log.recovery import FIRST_INDEX, LogRead, Recovered, read_file, read_log, segment_names
+from bankd.storage.log.recovery import FIRST_INDEX, LogRead, Recovered, open_segment, read_log, segment_names
 from bankd.storage.log.scan import is_zero
 from bankd.storage.log.segment import PreallocatedSegment, SegmentHeader, begin, damaged, first_index_of, write_zeros
 from bankd.storage.log.state_file import FIRST_START, STATE_BYTES, NewStart, StateFile, find_lost_vote, read_state
@@ -152,8 +152,9 @@ class Wal:
             raise damaged(directory / STATE, 0, _NO_META)
         for name in segment_names(disk, directory):
             path = directory / name
-            if not is_zero(read_file(disk, path), SECTOR_BYTES):
-                raise damaged(path, SECTOR_BYTES, _NO_META)
+            with open_segment(disk, path) as data:
+                if not is_zero(data, SECTOR_BYTES):
+                    raise damaged(path, SECTOR_BYTES, _NO_META)
             disk.unlink(path)
         create_log(disk, directory, identity, options)
 

@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 from bankd.simulator.world.disk import SimDisk
 from bankd.simulator.world.random import Stream
 from bankd.storage.files.disk import OsDisk
+from bankd.storage.log import recovery
 from bankd.storage.log.recovery import read_log
 from bankd.storage.log.wal import Wal
 from tests.storage.histories import (
@@ -39,6 +40,14 @@ def test_history_over_several_segments_reads_back(tmp_path):
     write_history(OsDisk(), tmp_path, history, tiny())
     assert len(list(tmp_path.glob("*.wal"))) > 2
     assert recovered_state(reopen(OsDisk(), tmp_path)) == states(history)[-1]
+
+
+@pytest.mark.parametrize("window_bytes", [1, 511, 700, 1024])
+def test_log_reads_back_wherever_a_read_of_a_segment_ends(monkeypatch, window_bytes):
+    monkeypatch.setattr(recovery, "WINDOW_BYTES", window_bytes)
+    disk, history = new_disk(), long_history()
+    write_history(disk, DIRECTORY, history, tiny())
+    assert recovered_state(reopen(disk, DIRECTORY)) == states(history)[-1]
 
 
 @pytest.mark.parametrize("first_needed", [1, 3, 4, 5])
