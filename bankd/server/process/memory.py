@@ -58,6 +58,10 @@ class Memory:
     used_bytes: int  # resident
     left_bytes: int  # how much more the process can get
 
+    @property
+    def total_bytes(self) -> int:
+        return self.used_bytes + self.left_bytes
+
 
 @attrs.frozen
 class _CgroupFiles:
@@ -145,4 +149,4 @@ def share_bytes(memory_bytes: int) -> int:
 def read_share_bytes(limit_bytes: int | None = None) -> int:
     """Return one share of the memory that this process can get now. `limit_bytes` is `limits.memory`, if it is set."""
     memory = read_memory(limit_bytes)
-    return share_bytes(0 if memory is None else memory.used_bytes + memory.left_bytes)
+    return share_bytes(0 if memory is None else memory.total_bytes)

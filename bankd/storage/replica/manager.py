@@ -30,7 +30,7 @@ history_jobs.py looks after these.
 from collections.abc import Callable, Iterator
 from enum import Enum
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 import attrs
 
@@ -95,6 +95,14 @@ class Fit(Enum):
     NOWHERE = "nowhere"
 
 
+class StateSize(NamedTuple):
+    """What decides how much memory the state in a snapshot takes."""
+
+    rows: int
+    compressed_bytes: int
+    content_bytes: int
+
+
 class _HistoryUnusable(Exception):
     """A part of a snapshot cannot be sent, because a history file is damaged or cannot be read."""
 
@@ -119,8 +127,8 @@ class SnapshotManager:
         kw_only=True, default=attrs.Factory(lambda own: Indexer(own._store.history), takes_self=True)
     )
     _report: Report = attrs.field(kw_only=True, default=no_report)  # gets the progress of long steps
-    # Tells whether the node has memory for a state with the given number of rows.
-    _fit: Callable[[int], Fit] = attrs.field(kw_only=True, default=lambda rows: Fit.BESIDE)
+    # Tells whether the node has memory for a state of the given size.
+    _fit: Callable[[StateSize], Fit] = attrs.field(kw_only=True, default=lambda size: Fit.BESIDE)
     _keep_open_s: float = attrs.field(kw_only=True, default=0.0)
     _clock: Callable[[], float] = attrs.field(kw_only=True, default=lambda: 0.0)
     history: HistoryJobs = attrs.field(init=False)
@@ -449,7 +457,8 @@ class SnapshotManager:
         snapshot = incoming.snapshot
         spilled_rows = sum(file.kind.file_rows(self._file_rows) for file in incoming.files)
         rows = yield from _count_rows(incoming, spilled_rows)
-        fit = self._fit(rows)
+        own_bytes = snapshot.size_bytes - sum(file.size_bytes for file in incoming.files)
+        fit = self._fit(StateSize(rows, own_bytes, incoming.content_bytes))
         if fit is Fit.NOWHERE:
             self._ignored_content_id = snapshot.content_id
             self._log_event(SnapshotEvent.NOT_RECEIVED, snapshot.index, f"this node lacks memory for its {rows} rows")

@@ -98,6 +98,7 @@ class IncomingSnapshot:
     _own_bytes: int | None = None  # the size of the snapshot's own file, once its header has arrived
     _verified: bool = False
     _header: SnapshotHeader | None = None
+    content_bytes: int = 0  # the size of the rows before compression, once `chunks` has yielded the first chunk
 
     @property
     def is_open(self) -> bool:
@@ -165,7 +166,7 @@ class IncomingSnapshot:
         try:
             if reader.ref != self.snapshot:
                 raise damaged(self._pending.path, 0, f"{self.snapshot}, not {reader.ref}")
-            self._header = reader.header
+            self._header, self.content_bytes = reader.header, reader.content_bytes
             yield from reader.chunks()
         finally:
             reader.close()

@@ -35,7 +35,7 @@ from bankd.errors import Refusal
 from bankd.server.process.memory import Memory
 from bankd.status import Shortage
 from bankd.storage.files.file_names import HISTORY
-from bankd.storage.replica.manager import Fit
+from bankd.storage.replica.manager import Fit, StateSize
 from bankd.storage.replica.start import LOG_SHARE
 from bankd.types import NodeId
 
@@ -52,10 +52,9 @@ HYSTERESIS: Final = 1.1  # A shortage ends only at this multiple of its limit, s
 MEMORY_LEFT_SHARE: Final = 3
 CLIENTS_LOW_SHARE: Final = 8  # the node warns when less than an eighth of its client slots is free
 
-# The memory of one ledger row, such as a transfer. A million transfers were measured to take 200 to 250 MB, with ids of
-# 32 letters.
-ROW_BYTES: Final = 250
-PROGRAM_BYTES: Final = 48 << 20  # the memory of a node without any data
+# The memory of one ledger row, such as a transfer, besides what its content takes in a snapshot.
+ROW_BYTES: Final = 200
+PROGRAM_BYTES: Final = 80 << 20  # the memory of a node without any data
 
 REFUSALS: Final[Mapping[str, Callable[[Iterable[NodeId]], Refusal]]] = {
     "disk": refusals.disk_full,
@@ -143,19 +142,23 @@ class Resources:
         resources = (self.disk, self.memory)
         return all(one.left_bytes >= CATCH_UP_SHARE * one.used_up * one.min_bytes for one in resources)
 
-    def fit(self, rows: int) -> Fit:
-        """Return whether a snapshot of `rows` rows fits into memory beside the current state, or only instead of it.
+    def fit(self, size: StateSize) -> Fit:
+        """Return whether a snapshot fits into memory beside the current state, or only instead of it.
+
+        Long texts are compressed in memory, too, but less well. A wrong BESIDE would exhaust the memory, and a wrong
+        NOWHERE would keep the node from catching up. So the first assumes no compression, and the second all of it.
 
         The reserve for the next start, which is the "used up" limit, must stay free. As long as the memory has not been
         measured, every snapshot fits beside the state.
         """
         memory = self.memory
-        needed_bytes = rows * ROW_BYTES
+        rows_bytes = size.rows * ROW_BYTES
         reserve_bytes = int(memory.used_up * memory.min_bytes)
-        if not memory.min_bytes or needed_bytes <= memory.left_bytes - reserve_bytes:
+        if not memory.min_bytes or rows_bytes + size.content_bytes <= memory.left_bytes - reserve_bytes:
             return Fit.BESIDE
         total_bytes = memory.min_bytes * MEMORY_LEFT_SHARE
-        return Fit.INSTEAD if PROGRAM_BYTES + needed_bytes <= total_bytes - reserve_bytes else Fit.NOWHERE
+        least_bytes = PROGRAM_BYTES + rows_bytes + size.compressed_bytes
+        return Fit.INSTEAD if least_bytes <= total_bytes - reserve_bytes else Fit.NOWHERE
 
     @property
     def shortages(self) -> tuple[Shortage, ...]:
@@ -183,13 +186,12 @@ class Resources:
         disk.used_up_limit_name = f"a quarter of {disk.short_limit_name}"
 
     def update_memory(self, memory: Memory) -> bool:
-        total_bytes = memory.used_bytes + memory.left_bytes
-        return self.memory.update(memory.left_bytes, total_bytes // MEMORY_LEFT_SHARE)
+        return self.memory.update(memory.left_bytes, memory.total_bytes // MEMORY_LEFT_SHARE)
 
 
 def spare_bytes(memory: Memory) -> int:
     """Return how much more memory a node can use before it is low, or 0."""
-    low_bytes = MEMORY_LOW * (memory.used_bytes + memory.left_bytes) / MEMORY_LEFT_SHARE
+    low_bytes = MEMORY_LOW * memory.total_bytes / MEMORY_LEFT_SHARE
     return max(memory.left_bytes - int(low_bytes), 0)
 
 

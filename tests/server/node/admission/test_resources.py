@@ -11,7 +11,7 @@ from bankd.server.node.monitor.health import Health
 from bankd.server.node.replica_driver.view import node_status
 from bankd.server.node.tasks.resource_watch import CHECK_INTERVAL_S, TRANSFER_INTERVAL_S
 from bankd.server.process.memory import Memory
-from bankd.storage.replica.manager import Fit
+from bankd.storage.replica.manager import Fit, StateSize
 from bankd.types import LINEARIZABLE, Stale
 from bankd.wire import client_codec as codec
 from bankd.wire.methods import Method
@@ -70,19 +70,23 @@ def test_clients_are_announced_when_few_places_are_left():
 
 
 @pytest.mark.parametrize(
-    ("used_mb", "left_mb", "rows", "fit"),
+    ("used_mb", "left_mb", "size", "fit"),
     [
-        (100, 900, 10**6, Fit.BESIDE),
-        (500, 500, 10**6, Fit.BESIDE),
-        (600, 400, 10**6, Fit.INSTEAD),
-        (100, 900, 3 * 10**6, Fit.NOWHERE),
+        (100, 900, StateSize(10**6, 25 * 10**6, 50 * 10**6), Fit.BESIDE),
+        (500, 500, StateSize(10**6, 25 * 10**6, 50 * 10**6), Fit.BESIDE),
+        (600, 400, StateSize(10**6, 25 * 10**6, 50 * 10**6), Fit.INSTEAD),
+        (100, 900, StateSize(3 * 10**6, 75 * 10**6, 150 * 10**6), Fit.NOWHERE),
+        # The same number of rows, with short texts, with long texts, and with long random texts.
+        (150, 250, StateSize(250_000, 6 * 10**6, 12 * 10**6), Fit.BESIDE),
+        (150, 250, StateSize(250_000, 40 * 10**6, 260 * 10**6), Fit.INSTEAD),
+        (150, 250, StateSize(250_000, 210 * 10**6, 260 * 10**6), Fit.NOWHERE),
     ],
 )
-def test_state_of_the_leader_is_taken_where_there_is_memory_for_it(used_mb, left_mb, rows, fit):
+def test_state_of_the_leader_is_taken_where_there_is_memory_for_it(used_mb, left_mb, size, fit):
     resources = Resources(0)
-    assert resources.fit(rows) is Fit.BESIDE, "the system does not say how much there is"
+    assert resources.fit(size) is Fit.BESIDE, "the system does not say how much there is"
     resources.update_memory(Memory(used_mb * 10**6, left_mb * 10**6))
-    assert resources.fit(rows) is fit
+    assert resources.fit(size) is fit
 
 
 @pytest.mark.slow
