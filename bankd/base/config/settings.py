@@ -273,7 +273,8 @@ class StorageSection:
     )
     snapshot_every_size_bytes: int = setting(
         kinds.size("64KiB", "1TiB"),
-        "Take a snapshot after writes of this size. The two limits add up: half of each is enough.",
+        "Take a snapshot after writes of this size. The two limits add up: half of each is enough. The log is in memory, "
+        "so a node lowers this size to about a sixteenth of its memory.",
         default='"64MiB"',
     )
     min_free_bytes: int | None = setting(

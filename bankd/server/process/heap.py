@@ -36,6 +36,15 @@ def tune_heap() -> None:
         mallopt(M_TRIM_THRESHOLD, KEPT_FREE_BYTES_MAX)
 
 
+def return_free_memory() -> None:
+    """Give the free pages within the heap back to the system, so that they no longer count as used.
+
+    By itself, glibc returns only the end of the heap (malloc_trim(3)), but a node frees its oldest blocks first.
+    """
+    if sys.platform == "linux" and (malloc_trim := getattr(ctypes.CDLL(None), "malloc_trim", None)):  # musl has none
+        malloc_trim(0)
+
+
 def freeze_state() -> None:
     """Collect garbage once, and freeze the surviving objects.
 

@@ -20,6 +20,7 @@ from bankd.server.node.admission.resources import REFUSALS, Resource, refusal_of
 from bankd.server.node.io.environment import Environment
 from bankd.server.node.replica_driver.node import Node
 from bankd.server.node.replica_driver.timeline import EventKind
+from bankd.server.process.heap import return_free_memory
 from bankd.server.process.memory import Memory
 from bankd.storage.replica.kept_amounts import KeptAmounts
 from bankd.types import NodeId
@@ -58,6 +59,8 @@ async def watch_resources(config: Config, environment: Environment, node: Node) 
                     "memory_space enough=%s min_free_bytes=%d free_bytes=%d why=%r", *_log_arguments(resources.memory)
                 )
                 _add_to_timeline(node, resources.memory)
+            if resources.memory.is_low:
+                return_free_memory()  # Otherwise a node that has freed its old rows could refuse writes forever.
             shortages = members_short_of(node)
             connected = {peer for peer, link in node.links.items() if link.connected}
             if node.replica.is_stuck:
