@@ -1,13 +1,16 @@
-"""A bank on a disk without a free byte."""
+"""A bank on a disk without a free byte, or without a free inode."""
 
 import os
 import re
+from contextlib import suppress
+from itertools import count
 
 import pytest
 
 from bankd.embedded import open_bank
 from bankd.errors import NodeError
 from tests.faults.processes.harness.disks import FILLER, small_disk
+from tests.waiting import wait_until
 
 MIB = 2**20
 
@@ -34,3 +37,21 @@ def test_error_says_how_much_room_is_needed_and_that_is_enough(tmp_path, is_new)
         leave(to_write)
         with open_bank(folder) as bank:
             bank.create_account("ann")
+
+
+@pytest.mark.tools
+def test_a_volume_without_inodes_is_not_told_to_free_space(tmp_path, caplog):
+    with small_disk(tmp_path / "disk", "64m,nr_inodes=400") as disk:
+        with open_bank(disk.path / "bank") as bank:
+            assert "inodes" not in caplog.text
+            with suppress(OSError):
+                for number in count():
+                    (disk.path / f"other-{number}").touch()
+            wait_until("the warning", lambda: "inodes_few" in caplog.text)
+            assert "inodes" in [shortage.resource for shortage in bank.cluster.node_status().shortages]
+        for deleted in ([], ["other-0", "other-1", "other-2"]):  # The second start gets further than its lock.
+            for name in deleted:
+                (disk.path / name).unlink()
+            with pytest.raises(NodeError, match="no free inodes") as raised:
+                open_bank(disk.path / "new")
+            assert "MiB" not in str(raised.value)

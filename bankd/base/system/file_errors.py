@@ -2,9 +2,11 @@
 
 import errno
 import os
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from bankd.base.system.os_files import free_inodes
 from bankd.base.text.units import byte_size
 from bankd.errors import FileUnusable
 
@@ -22,6 +24,8 @@ _REMEDIES: Final = {
 
 def remedy(error: OSError, if_missing: str = CHECK_PATH) -> str:
     """Return what to do about this error. `if_missing` is the remedy for a file that does not exist."""
+    if lacks_inodes(error):
+        return "the volume has no free inodes: delete files of other programs on it"
     if error.errno != errno.ENOENT:
         return _REMEDIES.get(error.errno or 0, "check the disk")
     try:
@@ -30,6 +34,15 @@ def remedy(error: OSError, if_missing: str = CHECK_PATH) -> str:
     except FileNotFoundError:
         return "the working directory was deleted: change to another one"
     return if_missing
+
+
+def lacks_inodes(error: OSError) -> bool:
+    """Whether a file could not be created for lack of inodes. The kernel reports that like a lack of space."""
+    if error.errno != errno.ENOSPC or not isinstance(error.filename, str | bytes | Path):
+        return False
+    with suppress(OSError):
+        return free_inodes(Path(os.fsdecode(error.filename)).parent) == 0
+    return False
 
 
 def explain(error: OSError, if_missing: str = CHECK_PATH) -> str:

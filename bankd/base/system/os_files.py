@@ -126,3 +126,14 @@ def unlock_file(descriptor: int) -> None:
         windows_files.unlock_file(descriptor)
     elif fcntl is not None:
         fcntl.flock(descriptor, fcntl.LOCK_UN)
+
+
+def free_inodes(path: Path) -> int | None:
+    """Return how many more files this process may create on the file system of `path`, or None if it has no limit.
+
+    Windows has no such limit, and file systems such as btrfs report a total of 0.
+    """
+    if sys.platform == "win32":
+        return None
+    counts = os.statvfs(path)
+    return counts.f_favail if counts.f_files else None

@@ -25,7 +25,7 @@ from typing import Final, Protocol
 
 import attrs
 
-from bankd.base.system.file_errors import remedy
+from bankd.base.system.file_errors import lacks_inodes, remedy
 from bankd.base.system.os_files import changed_ns, delete_file, open_file, pread, pwrite, sync_data, sync_directory
 from bankd.errors import DiskFailed, DiskFull
 from bankd.storage.files.lock import OsLock, changed_meanwhile, require_same_file
@@ -147,6 +147,8 @@ class Disk(Protocol):
 
 def disk_failure(error: OSError, operation: str, path: Path) -> DiskFailed:
     """Convert an OSError to DiskFull or DiskFailed, with a message that says what failed and what to do."""
+    if lacks_inodes(error):
+        return DiskFull(f"{path}: {operation} failed ({remedy(error)}, then start again)")
     if error.errno in (errno.ENOSPC, errno.EDQUOT):
         return DiskFull(
             f"{path}: {operation} found no room on the disk: {error.strerror} (free some, then start again)"

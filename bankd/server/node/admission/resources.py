@@ -50,6 +50,7 @@ HYSTERESIS: Final = 1.1  # A shortage ends only at this multiple of its limit, s
 # The total memory divided by this is the "short" limit. That much must stay free, because the next start was measured
 # to use 1.2 times the memory of the running node.
 MEMORY_LEFT_SHARE: Final = 3
+INODES_LOW: Final = 200  # the node warns when its volume can take fewer new files
 CLIENTS_LOW_SHARE: Final = 8  # the node warns when less than an eighth of its client slots is free
 
 # The memory of one ledger row, such as a transfer, besides what its content takes in a snapshot.
@@ -108,6 +109,7 @@ class Resources:
 
     def __init__(self, min_free_bytes: int) -> None:
         self._min_free_bytes = min_free_bytes
+        self.free_inodes: int | None = None  # None if they are not counted
         self.disk = Resource(
             "disk",
             place="left on its disk",
@@ -163,7 +165,16 @@ class Resources:
     @property
     def shortages(self) -> tuple[Shortage, ...]:
         resources = (self.disk, self.memory)
-        return tuple(Shortage(one.name, one.text, one.is_short) for one in resources if one.is_low)
+        low = [Shortage(one.name, one.text, one.is_short) for one in resources if one.is_low]
+        return tuple(filter(None, [*low, self.inodes_shortage]))
+
+    @property
+    def inodes_shortage(self) -> Shortage | None:
+        """A warning only: a file system that reports a wrong count must not stop a bank."""
+        if self.free_inodes is None or self.free_inodes >= INODES_LOW:
+            return None
+        text = f"has {self.free_inodes} inodes left on its disk, and exits when it cannot create a file (see `df -i`)"
+        return Shortage("inodes", text, refuses_writes=False)
 
     def update_disk(self, free_bytes: int, history_bytes: int = 0) -> bool:
         """Record the free disk space. Like `update_memory`, return whether a limit was crossed, in either direction.
