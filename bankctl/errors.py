@@ -178,6 +178,7 @@ HINTS_BY_REASON: Final[Mapping[str, Hint]] = {
     "QUORUM_WOULD_BE_LOST": Hint("start the missing nodes, or remove them first"),
     "TLS_FAILED": Hint("check --endpoints, --ca and --cluster", changed_nothing=True),
     "TLS_REQUIRED": Hint("give the cluster's CA certificate with --ca, or use a context", changed_nothing=True),
+    "TOKENS_UNREADABLE": Hint("bankctl cluster health names the nodes whose read hangs", changed_nothing=True),
     "UNAUTHENTICATED": Hint("give --token-file, BANKCTL_TOKEN, or --certificate and --key", changed_nothing=True),
     "UPGRADE_IN_PROGRESS": Hint("run the same command again to wait for it"),
     "VOTES_ALREADY": Hint("remove it first"),

@@ -87,7 +87,7 @@ class SecurityStatus:
     plaintext_peers: tuple[NodeId, ...]
     plaintext_clients: int
     callers: str = ""  # a fingerprint of the callers in use; empty without `auth.tokens`
-    callers_outdated: bool = False  # the file of the callers has changed, and could not be loaded
+    callers_outdated: bool = False  # the file of the callers could not be loaded, or its read hangs
 
 
 @json_result
@@ -95,7 +95,7 @@ class SecurityStatus:
 class Shortage:
     """What a node is running out of."""
 
-    resource: str  # disk, inodes, memory, connections, history, log, folder, copy
+    resource: str  # disk, inodes, memory, connections, history, log, folder, copy, callers
     text: str  # in words that follow the node's name: has 1.0 GiB left on its disk ...
     refuses_writes: bool  # whether the shortage makes the node refuse writes while it leads
 

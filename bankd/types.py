@@ -200,6 +200,7 @@ class Reason(StrEnum):
     TIME_NOT_NANOSECONDS = auto()
     TLS_FAILED = auto()
     TLS_REQUIRED = auto()
+    TOKENS_UNREADABLE = auto()
     TOKEN_UNUSABLE = auto()
     TOOK_TOO_LONG = auto()
     TOO_MANY_CONNECTIONS = auto()

@@ -3,7 +3,8 @@
 An operator reads these checks before each hardening step: changing `tls.mode` from "accept" to "dial" to "require", and
 then setting `auth.required`. Nothing is reported for a cluster on loopback without TLS.
 
-A `Check` has a name, whether it passed, and a message. These checks always pass, and at most warn.
+A `Check` has a name, whether it passed, and a message. Only a file of callers that a node cannot load fails a
+check. The others at most warn.
 """
 
 from collections.abc import Iterator, Sequence
@@ -70,7 +71,7 @@ def _authentication(nodes: NodeSecurity) -> Iterator[Check]:
 
 
 def _revocations(nodes: NodeSecurity) -> Iterator[Check]:
-    """Warn if a token that one node has revoked may still work on another one."""
+    """Report if a token that one node has revoked may still work on another one."""
     # Group the nodes by `callers`, a fingerprint of the tokens that each has loaded.
     names_by_callers: dict[str, list[str]] = {}
     for name, security in nodes:
@@ -84,7 +85,8 @@ def _revocations(nodes: NodeSecurity) -> Iterator[Check]:
         advice = "copy the newest auth.tokens to all nodes"
     else:
         return
-    yield Check("callers", True, f"{cause}, so a revoked token may still work: {advice}", warns=True)
+    # The files differ for a moment during every change of the callers, so that alone is only a warning.
+    yield Check("callers", not outdated, f"{cause}, so a revoked token may still work: {advice}", warns=not outdated)
 
 
 def _with_verb(names: Sequence[str], verb: str) -> str:

@@ -20,6 +20,7 @@ from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.server.node.io.disk import Committer, OnDurable, OnFailed
 from bankd.server.node.io.environment import Environment
 from bankd.server.node.io.error_text import innermost
+from bankd.server.node.io.sender import AutoResetEvent
 from bankd.server.node.replica_driver.node import Node
 from bankd.server.node.serve import serve
 from bankd.server.process.memory import Memory
@@ -51,6 +52,13 @@ class SimulatedWorkerThread:
 
     async def close(self) -> None:
         """Do nothing. Calls run in the event loop, so none can be in progress when the process ends."""
+
+
+async def _repeat_in_loop(call: Callable[[], None], interval_s: float, wake: AutoResetEvent) -> None:
+    while True:
+        with trio.move_on_after(interval_s):
+            await wake.wait()
+        call()
 
 
 class Host:
@@ -215,6 +223,7 @@ class Host:
             commit=partial(self._make_committer, process),
             worker_thread=partial(SimulatedWorkerThread, self.disk),
             close=partial(self._close, process),
+            repeat=_repeat_in_loop,
             read_resources=self._read_resources,
             wall_ns=self.wall_ns,
             random=self._random,

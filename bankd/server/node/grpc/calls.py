@@ -36,6 +36,7 @@ from bankd.core.replica import refusals
 from bankd.errors import Refusal
 from bankd.server.grpc.backend import Answer, Forget, internal_error, nothing
 from bankd.server.grpc.errors import TOKEN_NEEDED
+from bankd.server.node.admission.access import TOKENS_UNREADABLE
 from bankd.server.node.grpc.call import GROUPS_MAX, RetriedCall, WriteGroups, late_error
 from bankd.server.node.grpc.caller import Caller, NodeAnswer
 from bankd.server.node.io.fair_queue import SLICE_S
@@ -236,7 +237,7 @@ class NodeCalls:
             caller = self._callers.get(call.caller) or self._make_caller(node, *call.caller)
         call.begin_try()
         if caller is None:
-            self._retry_or_fail(call, self._health.absence if node is None else TOKEN_NEEDED, now_s)
+            self._retry_or_fail(call, self._why_no_caller(), now_s)
             return
         if call.method in WRITES:
             self._groups.join(call)
@@ -246,6 +247,11 @@ class NodeCalls:
             self._unbundled[caller].append(call)
         else:
             caller.send(call)
+
+    def _why_no_caller(self) -> Refusal:
+        if self._node is None:
+            return self._health.absence
+        return TOKENS_UNREADABLE if self._node.access.read_hangs else TOKEN_NEEDED
 
     def _send_bundles(self) -> None:
         while self._unbundled:
@@ -325,7 +331,8 @@ class NodeCalls:
     def _retry_or_fail(self, call: RetriedCall, refusal: Refusal, now_s: float) -> None:
         """Schedule a retry of a refused call, or fail the call if it cannot be retried."""
         self._leave_group(call)
-        if call.refuse_try(refusal):
+        # Only another node can help after TOKENS_UNREADABLE, so the client must hear of it before its deadline.
+        if call.refuse_try(refusal) and refusal.reason != TOKENS_UNREADABLE.reason:
             call.not_before = now_s + call.pause_s(self._backoff)
             self._due_by(call.not_before)
         else:

@@ -34,10 +34,10 @@ from bankd.server.node.admission.access import check_socket
 from bankd.server.node.grpc.calls import NodeCalls
 from bankd.server.node.io.environment import Environment
 from bankd.server.node.io.fair_queue import FairQueue
-from bankd.server.node.io.sender import AutoResetEvent
 from bankd.server.node.monitor.health import Health
 from bankd.server.node.replica_driver.node import Node
 from bankd.server.node.serve import serve
+from bankd.server.node.tasks.watched_files import WatchedFile
 from bankd.server.process.audit_log import AuditLog
 from bankd.server.process.descriptors import grpc_connections_max
 from bankd.server.process.memory import read_share_bytes
@@ -46,7 +46,6 @@ from bankd.status import SecurityStatus
 SLICE_S: Final = 0.01  # how long clients are read before other tasks run: a tenth of a heartbeat
 RECEIVE_BYTES: Final = 8 * 1024  # the size of one read: some eighty calls, which take a few milliseconds
 ELECTION_SHARE: Final = 8  # SLICE_S and RECEIVE_BYTES are divided by this while writes wait for a leader
-CERTIFICATE_INTERVAL_S: Final = 5.0  # the time between two checks of the certificate's files
 # Writes, reads, open calls and unread answers may each take this much memory. The ledger needs the rest.
 HELD_BYTES_MAX: Final = 64 * 2**20
 LAST_ANSWERS_S_MAX: Final = 1.0  # the time to send the errors of calls that did not end in time
@@ -90,17 +89,14 @@ async def serve_with_grpc(
     """
     server = _NodeServer(config, environment)
     server.listen()
-    # The node gets its own reload event. `refresh_certificate` consumes the original event, and forwards it.
-    node_environment = attrs.evolve(environment, reload=AutoResetEvent())
     drained = trio.Event()
 
     async with trio.open_nursery() as tasks:
         tasks.start_soon(server.run)
-        tasks.start_soon(server.refresh_certificate, environment.reload, node_environment.reload)
         tasks.start_soon(server.drain, shutdown, drained)
         await serve(
-            config, node_environment, drained, on_started=on_started, health=server.node_health,
-            add_plaintext=server.add_plaintext, more_metrics=server.metrics,
+            config, environment, drained, on_started=on_started, health=server.node_health,
+            add_plaintext=server.add_plaintext, more_metrics=server.metrics, more_files=server.watched_files(),
         )  # fmt: skip
         tasks.cancel_scope.cancel()
 
@@ -145,14 +141,16 @@ class _NodeServer:
         )
 
     def _find_standing(self, token: str) -> Standing:
-        """Return whether a token ("" for none) is accepted. That may be undecided until the node has started."""
+        """Return whether a token ("" for none) is accepted. That is undecided while the node cannot tell."""
         auth = self._config.auth
         node = self.node_health.node
         if not auth.tokens or (not token and not auth.required):
             return Standing.HAS_RIGHTS
         if node is None:
             return Standing.UNDECIDED
-        return Standing.REFUSED if node.access.rights_by(token, None) is None else Standing.HAS_RIGHTS
+        if node.access.rights_by(token, None) is not None:
+            return Standing.HAS_RIGHTS
+        return Standing.UNDECIDED if token and node.access.read_hangs else Standing.REFUSED
 
     def _find_bank(self) -> tuple[int, int]:
         node = self.node_health.node
@@ -176,6 +174,9 @@ class _NodeServer:
         from bankd.server.grpc.metrics import gateway_metrics  # a late import, to load its libraries on demand
 
         return gateway_metrics(self._handlers, self._health)
+
+    def watched_files(self) -> list[WatchedFile]:
+        return [] if self._certificate is None else [WatchedFile("certificates", self._certificate.refresh)]
 
     def listen(self) -> None:
         """Open the gRPC ports. Raises AddressUnusable."""
@@ -205,19 +206,6 @@ class _NodeServer:
         with trio.move_on_after(LAST_ANSWERS_S_MAX):
             await self._server.drain()
         drained.set()
-
-    async def refresh_certificate(self, reload: AutoResetEvent, others: AutoResetEvent) -> None:
-        """Load the certificate again whenever its files change, until cancelled.
-
-        `reload` causes a check immediately, and is passed on to `others`.
-        """
-        while True:
-            with trio.move_on_after(CERTIFICATE_INTERVAL_S if self._certificate else inf) as waiting:
-                await reload.wait()
-            if not waiting.cancelled_caught:
-                others.set()
-            if self._certificate is not None:
-                await trio.to_thread.run_sync(self._certificate.refresh, abandon_on_cancel=True)
 
     async def _update_health(self) -> None:
         """Pass the node's health on to the health service.

@@ -8,7 +8,9 @@ import socket
 import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
+from queue import Empty, SimpleQueue
 from typing import TYPE_CHECKING, Final, Protocol
 
 import attrs
@@ -83,6 +85,7 @@ class Environment:
     commit: Callable[[Wal, OnDurable, OnFailed], Committer]  # starts the writer of the write-ahead log
     worker_thread: Callable[[], WorkerThread]
     close: Callable[[Committer], Awaitable[None]]  # stops that writer after its pending writes
+    repeat: Callable[[Callable[[], None], float, AutoResetEvent], Awaitable[None]]  # see `repeat_in_thread`
     # Takes the data directory and the configured memory limit. Returns the free disk space and the memory.
     read_resources: Callable[[str, int | None], Awaitable[tuple[int, Memory | None]]]
     wall_ns: Callable[[], int]  # the wall clock, in nanoseconds since 1970
@@ -152,6 +155,32 @@ async def read_resources_in_thread(path: str, memory_limit_bytes: int | None) ->
     return await trio.to_thread.run_sync(read, abandon_on_cancel=True)
 
 
+async def repeat_in_thread(call: Callable[[], None], interval_s: float, wake: AutoResetEvent) -> None:
+    """Make a blocking call after each pause of `interval_s`, until cancelled. `wake` ends a pause early.
+
+    The call has a thread to itself, which goes on while the event loop is blocked. Its exception is raised here.
+
+    Cancellation: immediate; a call in progress continues.
+    """
+    goes_on = SimpleQueue[bool]()  # Each item ends a pause, and False also ends the thread.
+
+    def repeat() -> None:
+        while True:
+            with suppress(Empty):
+                if not goes_on.get(timeout=interval_s):
+                    return
+            call()
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(TrioWorkerThread().run, repeat)
+        try:
+            while True:
+                await wake.wait()
+                goes_on.put(True)
+        finally:
+            goes_on.put(False)
+
+
 def start_group_commit(wal: Wal, on_durable: OnDurable, on_failed: OnFailed) -> Committer:
     return GroupCommit(wal, on_durable=on_durable, on_failed=on_failed)
 
@@ -203,6 +232,7 @@ def system_environment(look_up: LookUp = socket.getaddrinfo) -> Environment:
         commit=start_group_commit,
         worker_thread=TrioWorkerThread,
         close=close_in_thread,
+        repeat=repeat_in_thread,
         read_resources=read_resources_in_thread,
         wall_ns=time.time_ns,
         random=SystemRandom(),

@@ -77,6 +77,8 @@ class Health:
         replaced_status = node.write_gate.shortage
         if replaced_status is not None:
             return f"the node {replaced_status.text}"
+        if node.access.read_hangs:
+            return "the node cannot check callers, because its read of auth.tokens hangs"
         if raft.is_refilling:
             return "the node lost data, and is fetching it from a leader again"
         if not raft.configuration.members:

@@ -12,7 +12,7 @@ and serves meanwhile. If a membership change aborted the transfer, the node trie
 `limits.drain_timeout`. Calls that are not finished by then get no answer: their callers see a lost connection.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from functools import partial
 from typing import Final
 
@@ -35,7 +35,6 @@ from bankd.server.node.tasks.history_repair import repair_history
 from bankd.server.node.tasks.preferred_leaders import keep_preferred_leader
 from bankd.server.node.tasks.readiness import report_readiness
 from bankd.server.node.tasks.resource_watch import watch_resources
-from bankd.server.node.tasks.watched_files import watch_files
 from bankd.storage.files.disk import OsDisk
 from bankd.storage.replica.start import tick_s
 
@@ -55,7 +54,6 @@ Listeners = list[trio.abc.Listener[Transport]]
 async def run_tasks(
     config: Config,
     environment: Environment,
-    refresh: Mapping[str, Callable[[], None]],
     node: Node,
     worker_thread: WorkerThread,
     gossiper: Gossiper,
@@ -65,8 +63,7 @@ async def run_tasks(
 ) -> None:
     """Run all tasks of a node until `shutdown` is set, and then drain it. serve.py calls this.
 
-    `refresh` has the functions that reload the certificate and the callers file. `on_started` is called once the tasks
-    have been started.
+    `on_started` is called once the tasks have been started.
     """
     acceptor = Acceptor(config, node, gossiper)
     async with trio.open_nursery() as core:
@@ -79,7 +76,6 @@ async def run_tasks(
             core.start_soon(watch_folder, node, worker_thread)
         core.start_soon(watch_clock, node)
         core.start_soon(acceptor.check_connections)
-        core.start_soon(watch_files, refresh, worker_thread, environment.reload)
         core.start_soon(gossiper.run)
         core.start_soon(report_readiness, node, environment.service_manager)
         for jobs in (*node.snapshot_manager.job_queues, node.refill_jobs, node.book.known_peers.jobs):
