@@ -13,8 +13,8 @@ from bankd.errors import Exit, NodeError
 from bankd.types import Reason
 
 # The node itself needs files for the runtime (about ten), the lock, log segments (three during a roll), listeners, four
-# snapshots that are being sent, and whatever a name lookup or a history read opens briefly. The reserve is about twice
-# their sum, because running out stops the node.
+# snapshots that are being sent, 16 history files, and whatever a name lookup or a history read opens briefly. The
+# reserve is well above their sum, because running out stops the node.
 RESERVED_FILES: Final = 64
 FILES_PER_PEER: Final = 4  # one connection in each direction, and the old one that each may be replacing
 PEERS_MIN: Final = 4  # a cluster may grow to five while the process runs

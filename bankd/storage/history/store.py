@@ -3,9 +3,9 @@
 A file is complete and durable once it has its name, and never changes. File names contain a hash of the content, so a
 node that writes a file again, or receives it from a leader, gets the same name. The new copy replaces the old one.
 
-A file is open only while it is read. So the number of files does not affect the number of descriptors, and a read
-always sees the file that currently has the name. The event loop may read only what the page cache holds. During such a
-read, the context variable `CURRENT` is set (cached_reads.py).
+A thread opens a file for each read. So the number of files does not affect the number of descriptors, and the read sees
+the file that currently has the name. The event loop may read only what the page cache holds of a few files that stay
+open. During such a read, the context variable `CURRENT` is set (cached_reads.py).
 
 A file is deleted when no kept snapshot lists it and no snapshot in progress needs it. If a follower finds damage in a
 file while it restores the leader's snapshot, it renames that file (`DAMAGED_SUFFIX`),
@@ -24,7 +24,7 @@ import attrs
 
 from bankd.core.ledger.spilled import HistoryFile
 from bankd.errors import DiskFailed
-from bankd.storage.files.cached_reads import CURRENT, CachedFile, WouldBlock
+from bankd.storage.files.cached_reads import CURRENT, CachedFile, CachedReads, WouldBlock
 from bankd.storage.files.damage import damaged, pread_or_damaged
 from bankd.storage.files.disk import Disk, OsDisk, Readable
 from bankd.storage.files.file_names import DAMAGED_SUFFIX, DRAFT, INDEX_SEGMENT, REFERENCES_SUFFIX, TEMPORARY_SUFFIX
@@ -48,6 +48,7 @@ class HistoryStore:
         # The files that this process has written without any reference or label. Indexing them needs no read.
         self.without_references: set[HistoryFile] = set()
         self.has_real_files = isinstance(disk, OsDisk)  # False for a simulated or in-memory disk
+        self.cached = CachedReads()
         self._disk = disk
         self._reserve_bytes = reserve_bytes
         self._sizes: dict[str, int] = {}  # of the files that are there
@@ -127,7 +128,7 @@ class HistoryStore:
             if CURRENT.get() is not None:  # The caller is on the event loop, and opening a reader may block.
                 raise WouldBlock
             path = self._path_of(file)
-            self._readers[name] = HistoryReader(path, StoredFile(self._disk, path))
+            self._readers[name] = HistoryReader(path, StoredFile(self._disk, path, self.cached))
         return self._readers[name]
 
     def _path_of(self, file: HistoryFile) -> Path:
@@ -135,7 +136,7 @@ class HistoryStore:
         path = self.directory / file_name(file)
         with suppress(DiskFailed):
             if not self.has(file) and path.name in self._names():  # an operator has put it back
-                self._sizes[path.name] = StoredFile(self._disk, path).size()
+                self._sizes[path.name] = StoredFile(self._disk, path, self.cached).size()
         if not self.has(file):
             raise damaged(path, 0, f"a file of {file.size_bytes} bytes")
         return path
@@ -203,8 +204,10 @@ class HistoryStore:
 
     def open_segment(self, name: str) -> OpenFile:
         path = self.directory / name
-        cached = CURRENT.get()
-        return self._disk.open_briefly(path) if cached is None else CachedFile(cached, path)
+        if (cached := CURRENT.get()) is not None:
+            return CachedFile(cached, path)
+        self.cached.keep_open(path)
+        return self._disk.open_briefly(path)
 
     def copy_segment(self, name: str, source: Readable) -> None:
         """Copy a segment from another directory. It is verified at the next start."""
@@ -218,11 +221,13 @@ class HistoryStore:
 
     def delete_segments(self, names: Sequence[str]) -> None:
         for name in names:
+            self._forget(name)
             self._disk.unlink(self.directory / name)
         if names:
             self._disk.fsync_dir(self.directory)
 
     def _forget(self, name: str) -> None:
+        self.cached.close_file(self.directory / name)
         self._readers.pop(name, None)
         self._checked.discard(name)
 
@@ -265,10 +270,12 @@ class StoredFile:
 
     _disk: Disk
     _path: Path
+    _cached: CachedReads
 
     def pread(self, size: int, offset: int) -> bytes:
         if (cached := CURRENT.get()) is not None:
             return cached.pread(self._path, size, offset)
+        self._cached.keep_open(self._path)
         # A failure to open does not count as damage, because the file may be intact.
         with closing(self._disk.open_briefly(self._path)) as file:
             return pread_or_damaged(file, self._path, size, offset)
