@@ -29,13 +29,12 @@ from bankd.client.drivers.clocks import real_monotonic
 from bankd.client.toolkit.options import DEFAULT_ENDPOINT, SCHEME
 from bankd.embedded import forks
 from bankd.errors import CannotEmbed, DataDirUnusable
-from bankd.server.node.io.environment import Environment, system_environment
+from bankd.server.node.io.environment import Environment, read_free_bytes_in_thread, system_environment
 from bankd.server.node.io.sender import AutoResetEvent
 from bankd.server.node.io.sockets import listen_tcp
 from bankd.server.node.io.transport import TcpTransport, Transport
 from bankd.server.node.tasks.run import Listeners
 from bankd.server.process.descriptors import FILES_WANTED
-from bankd.server.process.memory import Memory, read_memory
 from bankd.server.process.service_manager import ServiceManager
 from bankd.storage.files.disk import Disk, OsDisk, OsFile
 from bankd.storage.files.file_names import FETCHED, META, META_RESTORING
@@ -175,7 +174,7 @@ def guest_environment(
         connect=system.connect if listens else _dial_nothing,
         disk=disk,
         read_disk=_read_bank_of_one_node,
-        read_resources=partial(_read_resources, disk),
+        read_free_bytes=partial(read_free_bytes_in_thread, disk),
         wall_ns=clock_ns,
         # The limit of open files decides how many clients the node admits. Without a port or a shared folder, all
         # clients belong to this program, so the real limit is ignored.
@@ -217,15 +216,6 @@ async def _read_bank_of_one_node(open_disk: Callable[[], Opened], _shutdown: tri
             f"(run it with `bankd serve`, and open the cluster by its URL: {SCHEME}://HOST:PORT,...)"
         )
     return opened
-
-
-async def _read_resources(disk: Disk, path: str, memory_limit_bytes: int | None) -> tuple[int, Memory | None]:
-    """Return the free bytes of the disk and the state of the memory. Both are read in a worker thread."""
-
-    def read() -> tuple[int, Memory | None]:
-        return disk.free_bytes(Path(path)), read_memory(memory_limit_bytes)
-
-    return await trio.to_thread.run_sync(read, abandon_on_cancel=True)
 
 
 def _open_files_max() -> int:

@@ -117,12 +117,12 @@ def test_holds_that_became_due_while_the_bank_was_closed_have_expired_when_it_is
 
 
 def test_bank_without_room_opens_and_serves_reads_although_its_due_holds_cannot_expire(folder, monkeypatch):
-    async def read_at_once(disk, path, memory_limit_bytes):
-        return 0, None
+    async def read_at_once(disk, path):
+        return 0
 
     with open_bank(folder) as bank:
         bank.hold("ann", "bob", 60, expires_in=timedelta(days=1))
-    monkeypatch.setattr(environment, "_read_resources", read_at_once)
+    monkeypatch.setattr(environment, "read_free_bytes_in_thread", read_at_once)
     with SyncEmbeddedBank(make_node(folder, clock_ns=in_two_days), retry=RetryPolicy(tries_max=1)) as bank:
         with pytest.raises(Overloaded, match="disk"):
             bank.transfer("ann", "bob", 1)

@@ -78,7 +78,7 @@ class Claim:
     version: str = ""
     labels: tuple[tuple[str, str], ...] = ()  # sorted by key
     suspected_by: NodeId = NodeId("")  # the member that got no ack from a suspect; empty: not known
-    short_of: str = ""  # "disk" or "memory" if it has too little for more writes; "history" if it cannot read that
+    short_of: str = ""  # "disk" or "memory" if it has too little for writes; "history" or "callers" if a read fails
 
 
 @attrs.frozen

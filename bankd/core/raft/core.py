@@ -23,7 +23,7 @@ An empty `Ready` is one shared object, so calling `ready()` often is cheap.
 Limits: all entries that have not been compacted are kept in memory.
 """
 
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 from typing import assert_never
 
 import attrs
@@ -285,6 +285,10 @@ class Raft(RaftStatus):
         """
         self._require_leader()
         self._transfer.start(target)
+
+    def set_unfit_to_lead(self, members: Set[NodeId]) -> None:
+        """Name the members that a leadership transfer avoids if it chooses its own target."""
+        self._transfer.unfit = members
 
     def persisted(self, write_seq: int) -> bool:
         """Note that every write up to `write_seq` is durable. Late and repeated calls are harmless.

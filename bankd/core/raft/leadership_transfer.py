@@ -15,6 +15,8 @@ A refilling voter cannot be the target.
 See tests/FAULTS.md for R13.
 """
 
+from collections.abc import Set
+
 from bankd.core.raft.errors import InvalidTransferTarget
 from bankd.core.raft.messages import TimeoutNow
 from bankd.core.raft.ready import LeadershipTransferAborted
@@ -26,7 +28,7 @@ from bankd.types import NodeId
 class LeadershipTransfer:
     """The transfer in progress on a leader. `target` is None if there is none."""
 
-    __slots__ = ("_begun_tick", "_replication", "_state", "_timeout_now_sent", "target")
+    __slots__ = ("_begun_tick", "_replication", "_state", "_timeout_now_sent", "target", "unfit")
 
     def __init__(self, state: State, replication: Replication) -> None:
         self._state = state
@@ -34,6 +36,7 @@ class LeadershipTransfer:
         self._begun_tick = 0
         self._timeout_now_sent = False
         self.target: NodeId | None = None
+        self.unfit: Set[NodeId] = frozenset()  # chosen only if no other voter responds
 
     def start(self, target: NodeId | None) -> None:
         """Start a transfer to `target`, or to the voter that can lead soonest if it is None.
@@ -93,6 +96,7 @@ class LeadershipTransfer:
             [peer for peer in self._eligible_targets if not progress[peer].refilling],
             key=lambda peer: (
                 peer in active,
+                peer not in self.unfit,
                 not progress[peer].applies_backlog,
                 progress[peer].match_index,
                 peer in preferred,

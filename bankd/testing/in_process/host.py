@@ -224,7 +224,8 @@ class Host:
             worker_thread=partial(SimulatedWorkerThread, self.disk),
             close=partial(self._close, process),
             repeat=_repeat_in_loop,
-            read_resources=self._read_resources,
+            read_free_bytes=self._read_free_bytes,
+            read_memory=lambda _limit_bytes: self.memory,
             wall_ns=self.wall_ns,
             random=self._random,
             new_u64=self._random.u64,
@@ -252,10 +253,10 @@ class Host:
             raise self.close_fails_with
         committer.close()
 
-    async def _read_resources(self, _path: str, _memory_limit_bytes: int | None) -> tuple[int, Memory]:
+    async def _read_free_bytes(self, _path: str) -> int:
         if isinstance(self.free_bytes, Exception):
             raise self.free_bytes
-        return self.free_bytes, self.memory
+        return self.free_bytes
 
     def _wall_ns(self) -> int:
         return EPOCH_NS + self.wall_offset_ns + int(trio.current_time() * 1e9)

@@ -86,8 +86,8 @@ class Environment:
     worker_thread: Callable[[], WorkerThread]
     close: Callable[[Committer], Awaitable[None]]  # stops that writer after its pending writes
     repeat: Callable[[Callable[[], None], float, AutoResetEvent], Awaitable[None]]  # see `repeat_in_thread`
-    # Takes the data directory and the configured memory limit. Returns the free disk space and the memory.
-    read_resources: Callable[[str, int | None], Awaitable[tuple[int, Memory | None]]]
+    read_free_bytes: Callable[[str], Awaitable[int]]  # takes the data directory
+    read_memory: Callable[[int | None], Memory | None]  # takes the configured memory limit, and never blocks
     wall_ns: Callable[[], int]  # the wall clock, in nanoseconds since 1970
     random: Random
     new_u64: Callable[[], int]
@@ -138,8 +138,8 @@ async def read_in_thread(open_disk: Callable[[], Opened], shutdown: trio.Event) 
     return outcomes[0].unwrap() if outcomes else None
 
 
-async def read_resources_in_thread(path: str, memory_limit_bytes: int | None) -> tuple[int, Memory | None]:
-    """Return how many bytes this process may still write on the file system of `path`, and its memory.
+async def read_free_bytes_in_thread(disk: Disk, path: str) -> int:
+    """Return how many bytes this process may still write on the file system of `path`.
 
     If the file system hangs, so does this call.
 
@@ -148,11 +148,7 @@ async def read_resources_in_thread(path: str, memory_limit_bytes: int | None) ->
     Raises:
       DiskFailed: the file system does not report its free space.
     """
-
-    def read() -> tuple[int, Memory | None]:
-        return OsDisk().free_bytes(Path(path)), read_memory(memory_limit_bytes)
-
-    return await trio.to_thread.run_sync(read, abandon_on_cancel=True)
+    return await trio.to_thread.run_sync(disk.free_bytes, Path(path), abandon_on_cancel=True)
 
 
 async def repeat_in_thread(call: Callable[[], None], interval_s: float, wake: AutoResetEvent) -> None:
@@ -233,7 +229,8 @@ def system_environment(look_up: LookUp = socket.getaddrinfo) -> Environment:
         worker_thread=TrioWorkerThread,
         close=close_in_thread,
         repeat=repeat_in_thread,
-        read_resources=read_resources_in_thread,
+        read_free_bytes=partial(read_free_bytes_in_thread, OsDisk()),
+        read_memory=read_memory,
         wall_ns=time.time_ns,
         random=SystemRandom(),
         new_u64=random_u64,

@@ -33,16 +33,10 @@ async def keep_preferred_leader(settings: RaftSection, node: Node) -> None:
                 log.warning("preferred_leader_unknown node=%s name=%s why=%r", raft.node_id, name, why)
             warned = unknown
         failures_before = preference.failures
-        target = preference.check(trio.current_time(), _unfit_nodes(node))
+        target = preference.check(trio.current_time(), members_unfit_to_lead(node))
         if preference.failures > failures_before:
             log.info("preferred_leader_backoff node=%s wait_s=%.0f", raft.node_id, preference.wait_s)
         if target is not None:
             log.info("preferred_leader_handover node=%s target=%s", raft.node_id, target)
             await node.transfer_leadership(settings.election_timeout_s, target)
         await trio.sleep(settings.election_timeout_s / CHECKS_PER_ELECTION_TIMEOUT)
-
-
-def _unfit_nodes(node: Node) -> set[NodeId]:
-    """Return the nodes that are disconnected, shut down, or report that they cannot write."""
-    leaving = {peer for peer, link in node.links.items() if not link.connected or link.peer_shuts_down}
-    return leaving | members_unfit_to_lead(node)

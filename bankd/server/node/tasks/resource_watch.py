@@ -2,7 +2,8 @@
 
 The node warns, refuses writes, and hands its leadership to a node that has room. A node is *short* of a resource if it
 has too little left to accept writes. A leader that cannot read a history file which the next entry needs (`is_stuck`)
-is treated like one without room, because the others have that file. One whose read hangs hands over, too.
+is treated like one without room, because the others have that file. One whose read hangs hands over, too,
+whether it reads a history file or its callers.
 """
 
 import logging
@@ -18,6 +19,7 @@ from bankd.core.replica.events import RoomForWrites
 from bankd.errors import Refusal
 from bankd.server.node.admission.resources import REFUSALS, Resource, refusal_of_writes, spare_bytes
 from bankd.server.node.io.environment import Environment
+from bankd.server.node.io.sender import AutoResetEvent
 from bankd.server.node.replica_driver.node import Node
 from bankd.server.node.replica_driver.timeline import EventKind
 from bankd.server.process.heap import return_free_memory
@@ -34,26 +36,39 @@ TRANSFER_INTERVAL_S: Final = 10.0  # the shortest time between two leadership tr
 async def watch_resources(config: Config, environment: Environment, node: Node) -> None:
     """Watch until cancelled.
 
-    A leader that is short, or lacks a history file, transfers its leadership to a voter that is not short. It tries
-    these voters in turn.
+    The question for the free space may hang with the disk. So it has a task of its own, for which no other task waits.
 
     Raises:
       DiskFailed: the file system does not say how much is free.
     """
-    node_id, resources, raft = config.node.id, node.resources, node.replica.raft
-    successor = node_id  # the target of the last leadership transfer
-    last_transfer_s = -TRANSFER_INTERVAL_S
+    measured = AutoResetEvent()
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(_measure_disk, config, environment, node, measured)
+        nursery.start_soon(_measure_memory, config, environment, node, measured)
+        nursery.start_soon(_react, config, node, measured)
+
+
+async def _measure_disk(config: Config, environment: Environment, node: Node, measured: AutoResetEvent) -> None:
+    resources = node.resources
     async with aclosing(periodic(CHECK_INTERVAL_S)) as checks:
         async for _ in checks:
-            free_bytes, memory = await environment.read_resources(config.node.data_dir, config.limits.memory_bytes)
-            if memory is not None:
-                memory = _limit_kept_amounts(node.snapshot_manager.history.kept_amounts, memory)
+            free_bytes = await environment.read_free_bytes(config.node.data_dir)
             # Each `update_` method returns whether there is a change to report.
             if resources.update_disk(free_bytes, node.snapshot_manager.due_history_bytes(node.replica.ledger)):
                 log.warning(
                     "disk_space enough=%s min_free_bytes=%d free_bytes=%d why=%r", *_log_arguments(resources.disk)
                 )
                 _add_to_timeline(node, resources.disk)
+            measured.set()
+
+
+async def _measure_memory(config: Config, environment: Environment, node: Node, measured: AutoResetEvent) -> None:
+    resources = node.resources
+    async with aclosing(periodic(CHECK_INTERVAL_S)) as checks:
+        async for _ in checks:
+            memory = environment.read_memory(config.limits.memory_bytes)
+            if memory is not None:
+                memory = _limit_kept_amounts(node.snapshot_manager.history.kept_amounts, memory)
             if memory is not None and resources.update_memory(memory):
                 log.warning(
                     "memory_space enough=%s min_free_bytes=%d free_bytes=%d why=%r", *_log_arguments(resources.memory)
@@ -61,22 +76,37 @@ async def watch_resources(config: Config, environment: Environment, node: Node) 
                 _add_to_timeline(node, resources.memory)
             if resources.memory.is_low:
                 return_free_memory()  # Otherwise a node that has freed its old rows could refuse writes forever.
-            shortages = members_short_of(node)
-            connected = {peer for peer, link in node.links.items() if link.connected}
-            if node.replica.is_stuck:
-                refusal: Refusal | None = refusals.history_damaged(node_id)
-            else:
-                refusal = refusal_of_writes(node_id, raft.configuration, connected, shortages)
-            node.write_gate.set_room(RoomForWrites(refusal, resources.takes_writes, resources.catches_up))
-            candidates = sorted((raft.configuration.voters & connected) - members_unfit_to_lead(node))
-            now_s = trio.current_time()
-            is_due = now_s - last_transfer_s >= TRANSFER_INTERVAL_S
-            cannot_write = bool(resources.short_of) or node.stalls.cannot_apply
-            if cannot_write and node.replica.leads and candidates and is_due:
-                last_transfer_s = now_s
-                # Go round the candidates in the order of their names, so that each one gets its turn.
-                successor = next((peer for peer in candidates if peer > successor), candidates[0])
-                await node.transfer_leadership(config.raft.election_timeout_s, successor)
+            measured.set()
+
+
+async def _react(config: Config, node: Node, measured: AutoResetEvent) -> None:
+    """After each measurement, limit the writes. If this node leads but is unfit to, try the fit voters in turn."""
+    raft = node.replica.raft
+    successor = config.node.id  # the target of the last leadership transfer
+    last_transfer_s = -TRANSFER_INTERVAL_S
+    while True:
+        await measured.wait()
+        _limit_writes(node)
+        unfit = members_unfit_to_lead(node)
+        raft.set_unfit_to_lead(unfit)
+        candidates = sorted((raft.configuration.voters & node.links.keys()) - unfit)
+        now_s = trio.current_time()
+        is_due = now_s - last_transfer_s >= TRANSFER_INTERVAL_S
+        if why_unfit_to_lead(node) and node.replica.leads and candidates and is_due:
+            last_transfer_s = now_s
+            # Go round the candidates in the order of their names, so that each one gets its turn.
+            successor = next((peer for peer in candidates if peer > successor), candidates[0])
+            await node.transfer_leadership(config.raft.election_timeout_s, successor)
+
+
+def _limit_writes(node: Node) -> None:
+    node_id, resources = node.identity.node_id, node.resources
+    connected = {peer for peer, link in node.links.items() if link.connected}
+    if node.replica.is_stuck:
+        refusal: Refusal | None = refusals.history_damaged(node_id)
+    else:
+        refusal = refusal_of_writes(node_id, node.replica.raft.configuration, connected, members_short_of(node))
+    node.write_gate.set_room(RoomForWrites(refusal, resources.takes_writes, resources.catches_up))
 
 
 def _limit_kept_amounts(kept: KeptAmounts, memory: Memory) -> Memory:
@@ -98,9 +128,20 @@ def _add_to_timeline(node: Node, resource: Resource) -> None:
     node.timeline.add(kind, f"{node.identity.node_id} {resource.text}")
 
 
+def why_unfit_to_lead(node: Node) -> str:
+    """Return what this node lacks to lead, as it tells the others by gossip, or "" if it is fit."""
+    if node.resources.short_of:
+        return node.resources.short_of
+    if node.stalls.cannot_apply:
+        return "history"
+    return "callers" if node.access.read_hangs else ""
+
+
 def members_unfit_to_lead(node: Node) -> set[NodeId]:
-    """Return the other nodes that report to lack disk space or memory, or to be unable to read their history."""
-    return {node_id for node_id, member in node.mesh.members.items() if member.claim.short_of}
+    """Return the nodes that report to be unfit, are disconnected, shut down, or have stopped storing the log."""
+    reported = {node_id for node_id, member in node.mesh.members.items() if member.claim.short_of}
+    leaving = {peer for peer, link in node.links.items() if not link.connected or link.peer_shuts_down}
+    return reported | leaving | node.stalls.followers
 
 
 def members_short_of(node: Node) -> dict[NodeId, str]:

@@ -66,15 +66,16 @@ class NodeThread:
         self._running = None
 
     def start(self, *, clock_ahead_s=0, free_bytes=2**40, cluster_version_max=CLUSTER_VERSION_NEWEST):
-        async def read_resources(path, memory_limit_bytes):
-            return free_bytes, None
+        async def read_free_bytes(path):
+            return free_bytes
 
         async def serve():
             self._trio, self._shutdown = trio.lowlevel.current_trio_token(), trio.Event()
             environment = attrs.evolve(
                 system_environment(),
                 commit=self._commit,
-                read_resources=read_resources,
+                read_free_bytes=read_free_bytes,
+                read_memory=lambda limit_bytes: None,
                 wall_ns=lambda: time.time_ns() + clock_ahead_s * 10**9,
                 cluster_version_max=cluster_version_max,
                 history_file_rows=HISTORY_FILE_ROWS,

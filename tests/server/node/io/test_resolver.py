@@ -77,8 +77,7 @@ async def test_names_that_hang_take_neither_the_threads_of_the_disk_nor_those_of
         for number in range(LOOKUPS_MAX - 1):
             await give_up_on(environment.connect, f"hung{number}:{port}")
         await (await environment.connect(f"here:{port}")).aclose()
-        free_bytes, _memory = await environment.read_resources(str(tmp_path), None)
-        assert free_bytes > 0
+        assert await environment.read_free_bytes(str(tmp_path)) > 0
         await give_up_on(environment.connect, f"hung:{port}")
         with pytest.raises(OSError, match=f"{LOOKUPS_MAX} other names are being looked up"):
             await environment.connect(f"here:{port}")
