@@ -1,28 +1,23 @@
 """The `bankd` program: find the command, run it, print an error, return the exit code.
 
-`main` is the only place that catches `NodeError`. It prints `error: REASON: message` on stderr and returns the exit
-code of the error. A MemoryError, and an OSError such as a full disk or a denied permission, are reported in the same
-way. Any other exception is a bug: its stack is printed, and the exit code is 10.
+`main` is the only place that catches `NodeError`. `report_failure` says how each error is printed.
 """
 
-import errno
 import os
 import sys
-import traceback
 from collections.abc import Sequence
 from contextlib import nullcontext
 from typing import Any, Final
 
 import click
 
-from bankd.base.system.file_errors import explain
 from bankd.base.terminal.command_line import Command, HelpWanted, see_help
+from bankd.base.terminal.failures import report_failure
 from bankd.base.terminal.help import help_text
-from bankd.base.terminal.output import Output, Stdout, complain, discard_output, show, tell
+from bankd.base.terminal.output import Output, Stdout, discard_output, show
 from bankd.base.terminal.terminal import end_signals_interrupt
 from bankd.cli.program import PROGRAM
-from bankd.errors import ConfigInvalid, Exit, FileUnusable, NodeError, OutOfMemory, UsageError
-from bankd.types import Reason
+from bankd.errors import Exit, UsageError
 
 ON_WINDOWS: Final = (
     "init",
@@ -36,66 +31,19 @@ ON_WINDOWS: Final = (
     "version",
 )
 
-# These errors come from the system. Other errors that name no file, such as EBADF and EINVAL, are our own bugs.
-SYSTEM_ERRNOS: Final = frozenset(
-    {errno.ENOENT, errno.EACCES, errno.EPERM, errno.EROFS, errno.EIO}
-    | {errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EMFILE, errno.ENFILE}
-)
-
-
-class SystemRefused(NodeError):
-    """An error of the operating system that has no file name."""
-
-    reason = Reason("SYSTEM_REFUSED")
-
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run one command and return the exit code."""
     Stdout.install()
     try:
         return flush_stdout(run(sys.argv[1:] if argv is None else argv))
-    except ConfigInvalid as invalid:
-        for fault in invalid.faults:
-            complain(invalid.reason, fault)
-        return invalid.exit_code
-    except NodeError as error:
-        complain(error.reason, str(error))
-        return error.exit_code
     except KeyboardInterrupt:
         return Exit.INTERRUPTED
     except BrokenPipeError:
         discard_output(sys.stdout)  # The reading end of the pipe is closed.
         return Exit.OK
     except Exception as error:
-        known_error = OutOfMemory() if is_lack_of_memory(error) else as_system_error(error)
-        if known_error is not None:
-            complain(known_error.reason, str(known_error))
-            return known_error.exit_code
-        tell(traceback.format_exc(), verbatim=True)
-        complain("INTERNAL", f"{type(error).__name__}: {error} (this is a bug in bankd; please report the lines above)")
-        return Exit.INTERNAL
-
-
-def as_system_error(error: BaseException) -> NodeError | None:
-    """Convert an unhandled OSError to the error to report. Return None if the exception indicates a bug."""
-    while isinstance(error, BaseExceptionGroup) and len(error.exceptions) == 1:
-        error = error.exceptions[0]
-    if not isinstance(error, OSError):
-        return None
-    if error.filename is not None:
-        return FileUnusable(f"{error.filename} cannot be used: {explain(error)}")
-    return SystemRefused(explain(error)) if error.errno in SYSTEM_ERRNOS else None
-
-
-def is_lack_of_memory(error: BaseException | None) -> bool:
-    """Whether a MemoryError is among these errors, or led to them."""
-    while error is not None:
-        if isinstance(error, BaseExceptionGroup) and any(map(is_lack_of_memory, error.exceptions)):
-            return True
-        if isinstance(error, MemoryError):
-            return True
-        error = error.__cause__ or error.__context__
-    return False
+        return report_failure(error)
 
 
 def run(words: Sequence[str]) -> int:

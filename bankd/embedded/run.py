@@ -32,6 +32,7 @@ import trio
 
 from bankd.base.config import Config
 from bankd.base.system.os_sockets import HAS_UNIX_SOCKETS
+from bankd.base.terminal.failures import as_exhaustion
 from bankd.client.drivers.clocks import real_monotonic
 from bankd.core.replica.events import SnapshotCall
 from bankd.embedded import forks, uwsgi
@@ -40,7 +41,7 @@ from bankd.embedded.folder_socket import FolderListener, also_listening, dial
 from bankd.embedded.hosting import HostDisk, is_claimed
 from bankd.embedded.inbox import Inbox
 from bankd.embedded.memory_disk import MemoryDisk
-from bankd.errors import Code, NodeError, OutOfMemory, Refusal, Unavailable
+from bankd.errors import Code, NodeError, Refusal, Unavailable
 from bankd.server.node.io.environment import Environment
 from bankd.server.node.io.error_text import innermost, only_error
 from bankd.server.node.monitor.health import Health
@@ -136,10 +137,13 @@ class Run:
         self._refusal: Refusal | None = None  # the error that clients get once the run has ended
 
     def start(self) -> None:
-        """Start the thread. Raises CannotEmbed if this process must not have one."""
+        """Start the thread. Raises CannotEmbed if this process must not have one, and NodeError if it gets none."""
         uwsgi.require_safe_process(is_shared=isinstance(self._disk, HostDisk))
         # The thread is a daemon, because Python waits for other threads before it calls `_close_all`.
-        threading.Thread(target=self._main, name="bank", daemon=True).start()
+        try:
+            threading.Thread(target=self._main, name="bank", daemon=True).start()
+        except RuntimeError as error:
+            raise as_exhaustion(error) or error from None
 
     @property
     def is_ready(self) -> bool:
@@ -403,9 +407,7 @@ def _has_snapshot_work(node: Node) -> bool:
 
 def _cause_of(error: BaseException) -> BaseException:
     """Return the one error that explains why a node ended, or the whole group if there is none."""
-    if isinstance(innermost(error), MemoryError):
-        return OutOfMemory()
-    return only_error(error, NodeError) or error
+    return only_error(error, NodeError) or as_exhaustion(error) or error
 
 
 def _refusal_after_failure(cause: BaseException) -> Refusal:

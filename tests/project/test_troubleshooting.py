@@ -20,7 +20,7 @@ from bankctl.printing.output import Host, Printer
 from bankctl.session.command_context import CommandContext
 from bankd import errors
 from bankd.base.config import Config
-from bankd.cli.main import SystemRefused
+from bankd.base.terminal.failures import SystemRefused
 from bankd.core.raft.messages import Entry, EntryType
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import NodeError

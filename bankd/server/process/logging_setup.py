@@ -32,8 +32,8 @@ LOGGERS: Final = {
     "bankd.gateway": "audit certificate health node_server pages serve server service",
     "bankd.grpc_server": "calls transport",
     "bankd.http": "pages server",
-    "bankd.node": "acceptor access audit calls clock_watch copies dashboard encryption gossip_sender gossiper "
-    "history_repair joining links logging_setup node pages progress readiness serve "
+    "bankd.node": "acceptor access audit calls clock_watch copies dashboard encryption exit_deadline "
+    "gossip_sender gossiper history_repair joining links logging_setup node pages progress readiness serve "
     "preferred_leaders stalls supply_watch watched_files write_gate",
     "bankd.tracing": "gateway",
 }

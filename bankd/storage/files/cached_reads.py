@@ -28,7 +28,7 @@ class WouldBlock(Exception):
 
 
 class CachedReads:
-    """A context manager that sets `CURRENT`, so that readers use cached reads. It holds the files that they may read."""
+    """A context manager that sets `CURRENT`, so that readers use cached reads. It holds the files for these reads."""
 
     def __init__(self) -> None:
         self.is_supported = hasattr(os, "RWF_NOWAIT")

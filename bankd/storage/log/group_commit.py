@@ -76,7 +76,11 @@ class GroupCommit:
         self._writer = threading.Thread(target=self._write_groups, name="wal-writer", daemon=True)
         self._filler = threading.Thread(target=self._preallocate, name="wal-filler", daemon=True)
         self._writer.start()
-        self._filler.start()
+        try:
+            self._filler.start()
+        except RuntimeError:  # The system has refused the thread.
+            self._queue.put(None)
+            raise
 
     def submit(self, persist: Persist) -> None:
         """Queue a write without blocking. The caller limits the length of the queue."""

@@ -19,6 +19,7 @@ from trio_util import move_on_when
 
 from bankd.base.system.os_process import raise_open_files_max
 from bankd.base.system.os_sockets import HAS_KERNEL_SELECTOR
+from bankd.base.terminal.failures import is_refused_thread
 from bankd.core.ledger.spilled import FILE_ROWS
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import DiskFailed
@@ -28,6 +29,7 @@ from bankd.server.node.io.sender import AutoResetEvent
 from bankd.server.node.io.sockets import connect_tcp, listen_tcp
 from bankd.server.node.io.tls_stream import TlsStream
 from bankd.server.node.io.transport import Poller, SelectPoller, TcpPoller, Transport
+from bankd.server.process.exit_deadline import ExitDeadline
 from bankd.server.process.memory import Memory, read_memory
 from bankd.server.process.service_manager import ServiceManager
 from bankd.storage.files.disk import Disk, OsDisk
@@ -102,6 +104,7 @@ class Environment:
     archive: str | None = None
     service_manager: ServiceManager = ServiceManager()  # noqa: RUF009
     reload: AutoResetEvent = attrs.field(factory=AutoResetEvent)  # set on SIGHUP, to reload files
+    exit_deadline: ExitDeadline = attrs.field(factory=ExitDeadline)  # Only `bankd serve` enforces it.
 
 
 class SystemRandom:
@@ -208,7 +211,12 @@ async def close_in_thread(committer: Committer) -> None:
       DiskFailed: the last write did not become durable in time; nothing that waited for it was acknowledged.
     """
     with trio.move_on_after(CLOSE_S_MAX, shield=True) as timeout:
-        await trio.to_thread.run_sync(committer.close, abandon_on_cancel=True)
+        try:
+            await trio.to_thread.run_sync(committer.close, abandon_on_cancel=True)
+        except RuntimeError as error:
+            if not is_refused_thread(error):
+                raise
+            committer.close()  # Otherwise the folder of an embedded bank would stay locked until its program ends.
     if timeout.cancelled_caught:
         raise DiskFailed(f"the disk did not finish its last write within {CLOSE_S_MAX:.0f} s (is it hung?)")
 

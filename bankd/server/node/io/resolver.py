@@ -76,9 +76,10 @@ class Resolver(trio.abc.HostnameResolver):
     def _begin(self, query: Query) -> _Lookup:
         if len(self._lookups) >= LOOKUPS_MAX:
             raise OSError(f"{LOOKUPS_MAX} other names are being looked up (does the DNS server answer?)")
-        lookup = self._lookups[query] = _Lookup()
+        lookup = _Lookup()
         # trio requires a callback for the thread's result. It has nothing to do, because `_run` reports the result.
         trio.lowlevel.start_thread_soon(partial(self._run, query, lookup), lambda _: None, name="resolver")
+        self._lookups[query] = lookup
         return lookup
 
     def _run(self, query: Query, lookup: _Lookup) -> None:

@@ -12,7 +12,7 @@ and serves meanwhile. If a membership change aborted the transfer, the node trie
 `limits.drain_timeout`. Calls that are not finished by then get no answer: their callers see a lost connection.
 """
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Final
 
@@ -35,6 +35,7 @@ from bankd.server.node.tasks.history_repair import repair_history
 from bankd.server.node.tasks.preferred_leaders import keep_preferred_leader
 from bankd.server.node.tasks.readiness import report_readiness
 from bankd.server.node.tasks.resource_watch import watch_resources
+from bankd.server.process.exit_deadline import ExitDeadline
 from bankd.storage.files.disk import OsDisk
 from bankd.storage.replica.start import tick_s
 
@@ -66,44 +67,54 @@ async def run_tasks(
     `on_started` is called once the tasks have been started.
     """
     acceptor = Acceptor(config, node, gossiper)
+    deadline = environment.exit_deadline
     async with trio.open_nursery() as core:
-        core.start_soon(node.loop.run)
-        core.start_soon(_tick, node, tick_s(config))
-        core.start_soon(node.receiver.run)
-        core.start_soon(node.loop.release_appends)  # sends the delayed appends to followers outside the quorum
-        core.start_soon(watch_resources, config, environment, node)
+
+        def start[*Ts](task: Callable[[*Ts], Awaitable[None]], *arguments: *Ts) -> None:
+            core.start_soon(deadline.watch, task, *arguments, name=task)
+
+        start(node.loop.run)
+        start(_tick, node, tick_s(config))
+        start(node.receiver.run)
+        start(node.loop.release_appends)  # sends the delayed appends to followers outside the quorum
+        start(watch_resources, config, environment, node)
         if isinstance(environment.disk, OsDisk):  # No other program can reach a disk in memory.
-            core.start_soon(watch_folder, node, worker_thread)
-        core.start_soon(watch_clock, node)
-        core.start_soon(acceptor.check_connections)
-        core.start_soon(gossiper.run)
-        core.start_soon(report_readiness, node, environment.service_manager)
+            start(watch_folder, node, worker_thread)
+        start(watch_clock, node)
+        start(acceptor.check_connections)
+        start(gossiper.run)
+        start(report_readiness, node, environment.service_manager)
         for jobs in (*node.snapshot_manager.job_queues, node.refill_jobs, node.book.known_peers.jobs):
-            core.start_soon(run_jobs, jobs, worker_thread.run)
-        core.start_soon(_check_history, node)
-        core.start_soon(_refresh_age, node)
-        core.start_soon(add_up_currencies, node)
-        core.start_soon(repair_history, node, worker_thread.run)
+            start(run_jobs, jobs, worker_thread.run)
+        start(_check_history, node)
+        start(_refresh_age, node)
+        start(add_up_currencies, node)
+        start(repair_history, node, worker_thread.run)
         if config.raft.preferred_leaders:
-            core.start_soon(keep_preferred_leader, config.raft, node)
+            start(keep_preferred_leader, config.raft, node)
         async with trio.open_nursery() as links:
-            links.start_soon(node.members.run)
+            links.start_soon(deadline.watch, node.members.run)
             async with trio.open_nursery() as handlers:  # ends after the listeners, with a deadline
                 async with trio.open_nursery() as accepting:  # cancelled first: no new connections
-                    accepting.start_soon(
-                        partial(trio.serve_listeners, acceptor.serve, listeners, handler_nursery=handlers)
-                    )
+                    handle = partial(_serve_connection, deadline, acceptor)
+                    accepting.start_soon(partial(trio.serve_listeners, handle, listeners, handler_nursery=handlers))
                     if config.cluster.lead_at_once and not config.cluster.join:
                         node.replica.raft.campaign_if_alone()
                         node.loop.wake()
                     on_started(node)
-                    await shutdown.wait()
+                    with deadline.watching():  # A listener that fails cancels this.
+                        await shutdown.wait()
                     accepting.cancel_scope.cancel()
                 await _drain(config, node, acceptor)
                 await gossiper.leave()
                 handlers.cancel_scope.deadline = trio.current_time() + LAST_ANSWERS_S_MAX
             links.cancel_scope.cancel()
         core.cancel_scope.cancel()
+
+
+async def _serve_connection(deadline: ExitDeadline, acceptor: Acceptor, stream: Transport) -> None:
+    with deadline.watching():
+        await acceptor.serve(stream)
 
 
 async def _tick(node: Node, period_s: float) -> None:
