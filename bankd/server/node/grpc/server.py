@@ -96,7 +96,7 @@ async def serve_with_grpc(
         tasks.start_soon(server.drain, shutdown, drained)
         await serve(
             config, environment, drained, on_started=on_started, health=server.node_health,
-            add_plaintext=server.add_plaintext, more_metrics=server.metrics, more_files=server.watched_files(),
+            add_plaintext=server.add_plaintext, more_metrics=server.load_metrics(), more_files=server.watched_files(),
         )  # fmt: skip
         tasks.cancel_scope.cancel()
 
@@ -170,10 +170,13 @@ class _NodeServer:
             plaintext_clients=status.plaintext_clients + self._server.plaintext_clients,
         )
 
-    def metrics(self) -> Iterable[Any]:
-        from bankd.server.grpc.metrics import gateway_metrics  # a late import, to load its libraries on demand
+    def load_metrics(self) -> Callable[[], Iterable[Any]]:
+        """Return the function that gives the metrics. Their libraries are loaded only if the node serves them."""
+        if not self._config.listen.http:
+            return tuple
+        from bankd.server.grpc.metrics import gateway_metrics
 
-        return gateway_metrics(self._handlers, self._health)
+        return partial(gateway_metrics, self._handlers, self._health)
 
     def watched_files(self) -> list[WatchedFile]:
         return [] if self._certificate is None else [WatchedFile("certificates", self._certificate.refresh)]

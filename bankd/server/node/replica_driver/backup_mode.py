@@ -23,6 +23,7 @@ unmounted disk would begin a new archive, and confirm `bank.backup.wait` for wri
 
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -36,6 +37,7 @@ from bankd.server.node.replica_driver.calls import PendingCall
 from bankd.storage.files import awaited_archive, shipper_files
 from bankd.storage.files.disk import OsDisk
 from bankd.storage.files.shipper_files import forget_archives, has_archive, index_if_just_restored, lock_name
+from bankd.storage.replica.jobs import JobQueue, Work
 from bankd.values.backup_tickets import ConfirmBackup
 from bankd.wire.methods import Feature
 from bankd.wire.reads import Read
@@ -64,6 +66,7 @@ class BackupMode:
         is_only_voter: Callable[[], bool],
         write_index: Callable[[], int],
     ) -> None:
+        self.jobs = JobQueue(jobs_max=1)
         self._gate = gate
         self._folder = folder
         self._start = start
@@ -259,8 +262,7 @@ class BackupMode:
         if began_ns and request.archive == self._named_archive and not self._is_named_archive_begun:
             self._is_named_archive_begun = True
             if self._has_folder and not self._has_archive:  # A single voter writes all its notes below.
-                with suppress(NodeError):
-                    shipper_files.note_archive(self._folder, self._backed_up)
+                self.jobs.put(self._note_named_archive)
         is_awaited = self._has_archive and request.archive == self._archive
         if not (began_ns and is_awaited) or began_ns in self._noted_beginnings:
             return
@@ -271,6 +273,11 @@ class BackupMode:
             if request.archive == self._named_archive:
                 shipper_files.note_archive(self._folder, self._backed_up)
             shipper_files.note_served(self._folder / request.archive, began_ns)
+
+    def _note_named_archive(self) -> Work[None]:
+        """Write a cluster node's note in a thread, because its event loop must go on if the disk hangs (V2)."""
+        with suppress(NodeError):
+            yield partial(shipper_files.note_archive, self._folder, self._backed_up)
 
     def _read_archive(self) -> None:
         """Look which archive the folder names. What an earlier one has confirmed counts for nothing."""

@@ -84,7 +84,8 @@ async def run_tasks(
         start(acceptor.check_connections)
         start(gossiper.run)
         start(report_readiness, node, environment.service_manager)
-        for jobs in (*node.snapshot_manager.job_queues, node.refill_jobs, node.book.known_peers.jobs):
+        small_files = node.refill_jobs, node.book.known_peers.jobs, node.backup_mode.jobs
+        for jobs in (*node.snapshot_manager.job_queues, *small_files):
             start(run_jobs, jobs, worker_thread.run)
         start(_check_history, node)
         start(_refresh_age, node)
