@@ -16,6 +16,7 @@ from datetime import timedelta
 import anyio
 import attrs
 import pytest
+import trio
 
 from bankd.client import BankClient, RetryPolicy, SyncBankClient, TransferRequest, legs
 from bankd.core.ledger.core import Ledger
@@ -30,6 +31,7 @@ from bankd.errors import (
     DataDirUnusable,
     InsufficientFunds,
     LogDamaged,
+    NodeError,
     OutcomeUnknown,
     Overloaded,
     Unavailable,
@@ -266,7 +268,12 @@ def test_failed_disk_closes_the_bank_whose_calls_raise_the_cause(folder, monkeyp
 
 
 @pytest.mark.parametrize(
-    ("error", "reason"), [(AssertionError("planted"), "NODE_FAILED"), (MemoryError(), "OUT_OF_MEMORY")]
+    ("error", "reason"),
+    [
+        (AssertionError("planted"), "NODE_FAILED"),
+        (MemoryError(), "OUT_OF_MEMORY"),
+        (RuntimeError("can't start new thread"), "SYSTEM_REFUSED"),
+    ],
 )
 def test_write_during_which_the_node_ends_has_an_unknown_outcome(error, reason, monkeypatch, caplog):
     def apply(*arguments):
@@ -279,6 +286,26 @@ def test_write_during_which_the_node_ends_has_an_unknown_outcome(error, reason, 
         assert unknown.value.tx_id == "in doubt"
         assert bank.try_transfer("ann", "bob", 1).error.reason == reason
     assert ("Traceback" in caplog.text) == (reason == "NODE_FAILED")
+
+
+@pytest.mark.parametrize("refused", ["bank", "wal-writer", "wal-filler", "those of trio"])
+def test_bank_that_gets_no_thread_says_so_and_releases_its_folder(folder, monkeypatch, refused):
+    def refuse(*arguments, **options):
+        raise RuntimeError("can't start new thread")
+
+    async def refuse_async(*arguments, **options):
+        refuse()
+
+    with monkeypatch.context() as patch:
+        start = threading.Thread.start
+        patch.setattr(threading.Thread, "start", lambda thread: refuse() if thread.name == refused else start(thread))
+        if refused == "those of trio":
+            patch.setattr(trio.to_thread, "run_sync", refuse_async)
+        with pytest.raises(NodeError, match="no further thread") as failure:
+            open_bank(folder)
+    assert failure.value.reason == "SYSTEM_REFUSED"
+    with open_bank(folder) as bank:
+        assert bank.transfer("ann", "bob", 1).ok
 
 
 def test_connection_that_waits_for_a_node_is_closed_when_the_node_fails(folder, monkeypatch):

@@ -476,13 +476,14 @@ def test_a_view_without_any_answer_is_the_first_error():
     ],
     ids=["the same", "no file", "different", "not loaded"],
 )
-def test_health_warns_if_a_revoked_token_may_still_work(cluster, callers, warning):
+def test_health_reports_if_a_revoked_token_may_still_work(cluster, callers, warning):
     for server, said in zip(cluster, callers, strict=True):
         server.security = SecurityStatus("require", "required", False, (), 0, said[:2], "outdated" in said)
     ran = ask(cluster, "cluster health")
     lines = [line for line in ran.lines if line.split()[1] == "callers"]
-    assert ran.exit is Exit.OK
-    assert [line.startswith(f"warn  callers   {warning}") for line in lines] == ([True] if warning else [])
+    verdict, code = ("FAIL", Exit.UNHEALTHY) if "aa, outdated" in callers else ("warn", Exit.OK)
+    assert ran.exit is code
+    assert [line.startswith(f"{verdict}  callers   {warning}") for line in lines] == ([True] if warning else [])
 
 
 def test_plain_text_and_callers_without_tokens_are_reported(cluster):

@@ -219,6 +219,8 @@ ENDINGS = [
     (DiskFull("the disk of data/n1 is full (make room, then start again)"), 8, "error: DISK_FULL: the disk of data/n1"),
     (MemoryError(), 8, "error: OUT_OF_MEMORY: the system gave this process no more memory (give it more"),
     (ExceptionGroup("tasks", [KeyError(1), ExceptionGroup("", [MemoryError()])]), 8, "error: OUT_OF_MEMORY: "),
+    (ExceptionGroup("tasks", [RuntimeError("can't start new thread")]), 8, "error: SYSTEM_REFUSED: the system gave"),
+    (RuntimeError("cannot reuse a coroutine"), 10, "error: INTERNAL: RuntimeError"),
     (KeyboardInterrupt(), 130, ""),
     (AssertionError("term fell"), 10, "error: INTERNAL: AssertionError: term fell (this is a bug"),
 ]

@@ -51,6 +51,16 @@ def test_transfer_without_a_target_avoids_a_voter_that_still_applies_its_log():
     assert asked_to_campaign(raft) == [N3]
 
 
+@pytest.mark.parametrize(("unfit", "chosen"), [({N2}, N3), ({N3}, N2), ({N2, N3}, N2)])
+def test_transfer_without_a_target_chooses_an_unfit_voter_only_if_there_is_no_other(unfit, chosen):
+    raft = serving_leader()
+    heartbeat_answer(raft, N2)
+    heartbeat_answer(raft, N3)
+    raft.set_unfit_to_lead(unfit)
+    raft.transfer_leadership(None)
+    assert asked_to_campaign(raft) == [chosen]
+
+
 def campaigns(raft):
     """Let the node write, and return whether it asks for votes because the leader wants it to."""
     return any(

@@ -13,7 +13,8 @@ from bankd.core.raft.messages import AppendRequest
 from bankd.errors import Unavailable
 from bankd.server.node.monitor.health import Health
 from bankd.server.node.peers.members import Members
-from bankd.server.node.replica_driver.stalls import STALL_S
+from bankd.server.node.replica_driver.stalls import READ_HANGS, STALL_S, Stalls
+from bankd.server.process.memory import Memory
 from bankd.status import NodeStatus
 from bankd.types import LINEARIZABLE, AtLeast, Bounded, Stale
 from tests.faults.in_process.harness.client import open_two
@@ -190,3 +191,42 @@ async def test_health_shows_a_far_survivor_that_answers_only_the_first_call_in_t
     faults.delay(["n3"], ["c1"], by_s=0.55)  # A new connection then needs 1.1 s for its handshake and a call.
     answers = dict(await client.bank.cluster.statuses(timeout_s=2))
     assert [address for address, answer in answers.items() if isinstance(answer, NodeStatus)] == ["n3:1"]
+
+
+@pytest.mark.gate(cases=None)
+@pytest.mark.parametrize("stalled", [0, 1])
+@pytest.mark.parametrize("cause", ["shutdown", "transfer-leader", "remove-node"])
+async def test_leader_that_chooses_its_successor_avoids_a_stalled_node(cluster, client, monkeypatch, cause, stalled):
+    await open_two(client)
+    leader, followers = await cluster.wait_leader(), cluster.followers()
+    stalls, sound = cluster.node(followers[stalled]).stalls, followers[1 - stalled]
+    term = cluster.node(leader).replica.raft.term
+    with monkeypatch.context() as patch:
+        patch.setattr(Stalls, "hung_read", property(lambda own: READ_HANGS if own is stalls else None))
+        await trio.sleep(STALL_S)
+        if cause == "shutdown":
+            await cluster.hosts[leader].shut_down()
+        elif cause == "transfer-leader":
+            await client.bank.cluster.transfer_leader()
+        else:
+            cluster.let_go(leader)
+            await client.bank.cluster.remove_node(leader, timeout_s=30)
+        await cluster.wait_until(lambda: cluster.node(sound).replica.leads)
+        assert cluster.node(sound).replica.raft.term == term + 1, "the stalled node has led in between"
+
+
+async def test_leader_hands_over_and_limits_its_memory_while_the_question_for_free_space_hangs(cluster, monkeypatch):
+    async def hang(path):
+        await trio.sleep_forever()
+
+    leader = await cluster.wait_leader()
+    host = cluster.hosts[leader]
+    await host.shut_down()
+    monkeypatch.setattr(host, "_read_free_bytes", hang)
+    await cluster.start(leader)
+    await trio.sleep(STALL_S)
+    await cluster.node(await cluster.wait_leader()).transfer_leadership(STALL_S, leader)
+    assert host.node.replica.leads
+    with monkeypatch.context() as patch:
+        patch.setattr(host, "memory", Memory(used_bytes=2**32, left_bytes=2**20))
+        await cluster.wait_until(lambda: not host.node.replica.leads)

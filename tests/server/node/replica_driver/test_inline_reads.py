@@ -2,6 +2,8 @@
 
 import errno
 import os
+import threading
+from io import FileIO
 
 import attrs
 import pytest
@@ -16,6 +18,7 @@ from bankd.storage.files import cached_reads
 from bankd.storage.replica import history_reads
 from bankd.storage.replica.history_jobs import HistoryJobs
 from tests.ages.site.small_files import use_small_files
+from tests.waiting import wait_until
 
 
 @attrs.define
@@ -113,6 +116,60 @@ def test_thread_gives_the_same_rows_if_the_loop_cannot_read_them(bank, monkeypat
     OBSTACLES[obstacle](monkeypatch.setattr)
     assert read_old_rows(bank) == expected
     assert len(queued) == (0 if obstacle == "none" else 2)
+
+
+@pytest.mark.slow
+def test_loop_opens_and_closes_no_file(bank, monkeypatch):
+    threads = set()
+
+    class File(FileIO):
+        def __init__(self, path):
+            threads.add(threading.current_thread().name)
+            super().__init__(path)
+
+        def close(self):
+            threads.add(threading.current_thread().name)
+            super().close()
+
+    os_open = os.open
+    with monkeypatch.context() as patch:
+        patch.setattr(cached_reads, "FileIO", File)
+        patch.setattr(cached_reads, "OPEN_FILES_MAX", 1)
+        patch.setattr(cached_reads, "READS_MAX", 1)
+        patch.setattr(os, "open", lambda *given: (threads.add(threading.current_thread().name), os_open(*given))[1])
+        for _ in range(3):
+            read_old_rows(bank)
+    assert threads
+    assert "bank" not in threads
+
+
+def open_files_in(folder):
+    with os.scandir("/proc/self/fd") as descriptors:
+        return [path for one in descriptors if (path := os.path.realpath(one)).startswith(str(folder))]
+
+
+@pytest.mark.slow
+def test_files_stay_open_only_up_to_a_limit_and_until_they_are_deleted_or_the_bank_closes(bank, tmp_path):
+    for first in range(0, 400, 8):
+        bank.transfer_many([TransferRequest("ann", "bob", 1, f"u{first + number}") for number in range(8)])
+        bank.get_transfer_status(f"u{first // 2}")
+    assert 0 < len(open_files_in(tmp_path / "hist")) <= cached_reads.OPEN_FILES_MAX + 3  # A thread may be at work.
+    wait_until("no merged index is open", lambda: not any("deleted" in path for path in open_files_in(tmp_path)))
+    bank.close()
+    assert open_files_in(tmp_path) == []
+
+
+@pytest.mark.slow
+def test_loop_reads_the_sound_copy_that_has_replaced_a_damaged_file(bank, tmp_path, monkeypatch):
+    expected, path, queued = read_old_rows(bank), min((tmp_path / "hist").glob("*.rows")), []
+    (tmp_path / "copy").write_bytes(path.read_bytes())
+    with path.open("r+b") as damaged:
+        (tmp_path / "copy").replace(path)
+        damaged.write(bytes(path.stat().st_size))
+    assert read_old_rows(bank) == expected
+    queue_read = HistoryJobs._queue_read
+    monkeypatch.setattr(HistoryJobs, "_queue_read", lambda *given: (queued.append(given), queue_read(*given)))
+    assert (read_old_rows(bank), queued) == (expected, [])
 
 
 @pytest.mark.slow
