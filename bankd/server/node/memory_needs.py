@@ -13,7 +13,7 @@ import attrs
 
 from bankd.base.config import Config
 from bankd.base.text.units import byte_size
-from bankd.server.process.memory import read_memory
+from bankd.server.process.memory import Memory
 
 log = logging.getLogger("bankd.node.serve")
 
@@ -22,12 +22,11 @@ LARGEST_ROWS_MEMORY_BYTES: Final = 1 << 30
 SNAPSHOT_EVERY_SHARE: Final = 16  # A snapshot is due at the latest after writes of the memory divided by this.
 
 
-def adapt_to_memory(config: Config, *, warns: bool) -> Config:
+def adapt_to_memory(config: Config, memory: Memory | None, *, warns: bool) -> Config:
     """Return the configuration with which the log fits into the memory, and log what the largest rows would need.
 
     An embedded node passes `warns=False`, because most applications in a small container have small rows.
     """
-    memory = read_memory(config.limits.memory_bytes)
     if memory is None:
         return config
     if memory.total_bytes < LARGEST_ROWS_MEMORY_BYTES:

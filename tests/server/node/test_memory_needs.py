@@ -6,14 +6,16 @@ import pytest
 
 from bankd.base.config import load_config
 from bankd.server.node.memory_needs import adapt_to_memory
+from bankd.server.process.memory import read_memory
 
 
-def config_with(tmp_path, memory, storage=""):
+def adapt(tmp_path, memory, storage="", warns=True):
     (tmp_path / "n1.toml").write_text(
         f'[node]\nid = "n1"\ndata_dir = "data"\n[cluster]\nname = "main"\nbootstrap = ["n1=127.0.0.1:7001"]\n'
         f'[listen]\naddress = "127.0.0.1:7001"\n[limits]\nmemory = "{memory}"\n[storage]\n{storage}'
     )
-    return load_config(tmp_path / "n1.toml", environ={}).config
+    config = load_config(tmp_path / "n1.toml", environ={}).config
+    return adapt_to_memory(config, read_memory(config.limits.memory_bytes), warns=warns)
 
 
 @pytest.mark.parametrize(
@@ -29,8 +31,7 @@ def config_with(tmp_path, memory, storage=""):
     ],
 )
 def test_a_node_with_little_memory_takes_snapshots_more_often(tmp_path, memory, storage, every_mib):
-    adapted = adapt_to_memory(config_with(tmp_path, memory, storage), warns=True)
-    assert adapted.storage.snapshot_every_size_bytes == every_mib << 20
+    assert adapt(tmp_path, memory, storage).storage.snapshot_every_size_bytes == every_mib << 20
 
 
 @pytest.mark.parametrize(
@@ -38,6 +39,6 @@ def test_a_node_with_little_memory_takes_snapshots_more_often(tmp_path, memory, 
 )
 def test_a_small_node_says_what_the_largest_rows_need(tmp_path, caplog, memory, warns, levels):
     caplog.set_level(logging.INFO, "bankd")
-    adapt_to_memory(config_with(tmp_path, memory), warns=warns)
+    adapt(tmp_path, memory, warns=warns)
     assert [record.levelname for record in caplog.records] == levels
     assert ("need 1.0 GiB of memory, and this node can get 512.0 MiB" in caplog.text) is bool(levels)
