@@ -15,7 +15,7 @@ from bankd.client.account_results import Balance
 from bankd.client.core import calls
 from bankd.client.core.arguments import packed_labels, read_mode, row_kinds
 from bankd.client.core.pending import ClientCall
-from bankd.client.drivers.base import Driver
+from bankd.client.drivers.base import WatchDriver
 from bankd.client.drivers.watch import OnError, Watch
 from bankd.client.operations import Client, countdown, mode_of, run, wall_ns
 from bankd.client.results import Change, ChangesPage, Transfer, TransfersPage
@@ -223,21 +223,23 @@ class HistoryOperations(Client, Protocol):
         A new change arrives within about a tenth of a second. A slow reader falls behind, but loses nothing and delays
         no other client.
 
-        The watch has its own connection. It has no gaps and no repeats, even across lost connections and new leaders.
-        If a restore has gone back to before `after`, the watch logs one warning to "bankd.client", and continues. A
-        lost payment that is sent again comes a second time, so a program that keeps sums must use `watch_pages`, and
-        check the `rollback` of each page.
+        All watches of a client share one connection, which carries no other calls. They do not count towards
+        `max_in_flight`.
+
+        A watch has no gaps and no repeats, even across lost connections and new leaders. If a restore has gone back to
+        before `after`, the watch logs one warning to "bankd.client", and continues. A lost payment that is sent again
+        comes a second time, so a program that keeps sums must use `watch_pages`, and check the `rollback` of each page.
 
         A node must answer the first call within `timeout_s`. For one account, that call can take as long as
         `list_transfers`. After that the watch retries until a node answers, and passes each error to `on_error`.
 
-        To close the connection at once when you leave the loop early, wrap an async watch in `contextlib.aclosing`.
+        To end an async watch at once when you leave the loop early, wrap it in `contextlib.aclosing`.
 
         Raises:
           AccountNotFound: the account does not exist.
           BankError: no node answered the first call in time, or trying again cannot help.
         """
-        async with self._driver.another() as driver:
+        async with self._driver.for_watch() as driver:
             watch = _begin_watch(self, driver, account, after, read, timeout_s, duration_s, on_error, kinds)
             while (page := await watch.next_page()) is not None:
                 if page.rollback is not None:
@@ -266,7 +268,7 @@ class HistoryOperations(Client, Protocol):
         The first page comes immediately, and another at least every 10 seconds, even if nothing has changed. So any
         page may be empty. A page has a `rollback` in place of the warning that `watch` logs after a restore.
         """
-        async with self._driver.another() as driver:
+        async with self._driver.for_watch() as driver:
             watch = _begin_watch(self, driver, account, after, read, timeout_s, duration_s, on_error, kinds)
             while (page := await watch.next_page()) is not None:
                 yield page
@@ -274,7 +276,7 @@ class HistoryOperations(Client, Protocol):
 
 def _begin_watch(
     client: Client,
-    driver: Driver,
+    driver: WatchDriver,
     account: TextLike | None,
     after: str | int | None,
     read: ReadMode | None,

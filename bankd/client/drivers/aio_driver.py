@@ -93,6 +93,7 @@ class AioDriver:
         self._core = ClientCore(options, random_bytes=environment.random_bytes)
         self._channels: dict[Connection, _Channel] = {}
         self._lookups: dict[str, NameLookup] = {}  # by address; a retry continues with the untried IP addresses
+        self._watches: _SharedDriver | None = None
         self._loop: Loop | None = None
         self._process = 0  # the id of the process that opened it
         self._scope: anyio.CancelScope | None = None  # around the tasks
@@ -128,10 +129,11 @@ class AioDriver:
                 "the client is open already: open it once, and share it between the tasks of its event loop"
             )
         if self._process not in (0, getpid()):  # It was opened before a fork, and this is the child.
-            _inherited.append((self._loop, self._main_task, self._task_group, self._channels))
+            _inherited.append((self._loop, self._main_task, self._task_group, self._channels, self._watches))
         self._core = ClientCore(self._options, random_bytes=self._environment.random_bytes)
         self._channels = {}
         self._lookups = {}
+        self._watches = None  # It may belong to another event loop.
         self._fault = None
         # Timeouts must expire even while a test freezes time. But a custom environment may simulate the loop's clock,
         # so that clock is used as it is.
@@ -174,10 +176,10 @@ class AioDriver:
         """Return a driver that speaks only to the node at `address`. It is not open yet."""
         return AioDriver(self._options.pinned_to(address, retry, any_bank=any_bank), self._environment)
 
-    def another(self) -> "AioDriver":
-        """Return a driver with its own connection to the same cluster. It is not open yet."""
+    def for_watch(self) -> "_SharedDriver":
         self._checked_loop()
-        return AioDriver(self._options, self._environment)
+        self._watches = self._watches or _SharedDriver(self._options.for_watches(), self._environment)
+        return self._watches
 
     def known_addresses(self) -> tuple[str, ...]:
         return self._core.known_addresses
@@ -462,6 +464,31 @@ class AioDriver:
                 writer = channel.idle_writer = loop.new_event()
                 self.flush()  # `bytes_to_send` may have failed invalid transfers, or moved the next timer.
                 await writer.wait()
+
+
+class _SharedDriver:
+    """The driver of a client's watches, each of which enters this context. It is open from the first to the last."""
+
+    def __init__(self, options: ClientOptions, environment: Environment) -> None:
+        self._new_driver = partial(AioDriver, options, environment)
+        self._driver: AioDriver
+        self._watches = 0
+        self._opening = anyio.Lock()
+
+    async def __aenter__(self) -> AioDriver:
+        async with self._opening:
+            if not self._watches:
+                self._driver = self._new_driver()  # The previous one may still be closing.
+                await self._driver.open()
+            self._watches += 1
+        return self._driver
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self._watches -= 1
+        if not self._watches:
+            await self._driver.close()
 
 
 def _wake(finished: Iterable[AnyPending]) -> None:

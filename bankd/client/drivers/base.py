@@ -15,11 +15,19 @@ from bankd.client.retry import RetryPolicy
 from bankd.client.toolkit.options import ONE_TRY
 
 
-class Driver(Protocol):
-    """A driver makes calls, either on an event loop (`AioDriver`) or in the thread of the caller (`SyncDriver`)."""
+class WatchDriver(Protocol):
+    """The part of a driver that a watch needs."""
 
     def now(self) -> float:
         """Return the seconds of a clock that never steps back."""
+
+    async def sleep(self, seconds: float) -> None: ...
+
+    async def run[T](self, call: ClientCall[T], timeout_s: float) -> T: ...
+
+
+class Driver(WatchDriver, Protocol):
+    """A driver makes calls, either on an event loop (`AioDriver`) or in the thread of the caller (`SyncDriver`)."""
 
     def make_id(self) -> str: ...
 
@@ -36,12 +44,12 @@ class Driver(Protocol):
         its status.
         """
 
-    def another(self) -> "AbstractAsyncContextManager[Driver]":
-        """Return a driver with its own connection to the same cluster, so that a long call holds up no others."""
+    def for_watch(self) -> AbstractAsyncContextManager[WatchDriver]:
+        """Return the driver for one watch.
 
-    async def sleep(self, seconds: float) -> None: ...
-
-    async def run[T](self, call: ClientCall[T], timeout_s: float) -> T: ...
+        All watches of a client share one connection, which ends with the last of them. It carries no other calls, so
+        that no payment waits behind pages of changes.
+        """
 
     async def run_row[T](self, row: BatchRow[T], timeout_s: float) -> T:
         """Make one transfer or transaction. A failure is in the result, except for InvalidArgument, which is raised."""

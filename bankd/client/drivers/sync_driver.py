@@ -7,7 +7,7 @@ The waiting methods are coroutines like those of the async driver, so that both 
 
 `SyncDriver` has one `Pool` for each process. The pool gives each calling thread a `Sockets` object (sockets.py), which
 has its own connection and lock. While a bulk call runs the application's iterator, it *lends* its `Sockets` to any call
-that the iterator makes.
+that the iterator makes. The watches of all threads share one more connection (watch_sockets.py).
 """
 
 import threading  # Its names are looked up late, because gevent may replace them after this import.
@@ -26,6 +26,7 @@ from bankd.client.core.ids import IdSource
 from bankd.client.core.pending import ClientCall
 from bankd.client.drivers.clocks import real_monotonic
 from bankd.client.drivers.sockets import Sockets
+from bankd.client.drivers.watch_sockets import WatchSockets
 from bankd.client.retry import RetryPolicy
 from bankd.client.toolkit.blocking import in_threads, run_blocking
 from bankd.client.toolkit.options import ONE_TRY, ClientOptions
@@ -62,8 +63,9 @@ class Pool:
     a step, so the handler gets others, even beyond the limit: it cannot wait for the call that it interrupts.
     """
 
-    def __init__(self, options: ClientOptions) -> None:
+    def __init__(self, options: ClientOptions, watches: WatchSockets | None = None) -> None:
         self.is_closed = False
+        self.watches = watches or WatchSockets(options)  # They outlast `close`.
         # Ids have their own lock, so that making one never waits for another thread's call. It is reentrant because a
         # signal handler that makes a transfer may interrupt its holder.
         self.ids_lock = threading.RLock()
@@ -123,6 +125,7 @@ class Pool:
         """In a forked child, drop the connections that belong to the parent."""
         for sockets in self._members.values():
             sockets.forget_inherited()
+        self.watches.forget_inherited()
 
     def _try_acquire(self, reservation: Reservation, slots: Iterable[int]) -> bool:
         """Reserve the first usable sockets among `slots` without waiting, and return whether there were any.
@@ -205,8 +208,8 @@ class SyncDriver:
 
     def open(self) -> None:
         """Make the driver usable again after `close`."""
-        if self._current_pool().is_closed:
-            self._pools[getpid()] = Pool(self._options)
+        if (pool := self._current_pool()).is_closed:
+            self._pools[getpid()] = Pool(self._options, pool.watches)
 
     def close(self) -> None:
         self._current_pool().close()
@@ -214,8 +217,8 @@ class SyncDriver:
     def pinned_to(self, address: str, retry: RetryPolicy = ONE_TRY, *, any_bank: bool = False) -> "SyncDriver":
         return SyncDriver(self._options.pinned_to(address, retry, any_bank=any_bank))
 
-    def another(self) -> "SyncDriver":
-        return SyncDriver(self._options)
+    def for_watch(self) -> "_OneWatch":
+        return _OneWatch(lambda: self._current_pool().watches)
 
     def make_id(self) -> str:
         with self._current_pool().ids_lock:
@@ -314,6 +317,30 @@ class SyncDriver:
                 if self._pools.pop(parent, None) is not None:
                     parent_pool.forget_inherited()
         return self._pools[process]
+
+
+class _OneWatch:
+    """The driver of one watch. It looks up the shared sockets for each call, because a forked child has its own."""
+
+    def __init__(self, current_sockets: Callable[[], WatchSockets]) -> None:
+        self._current_sockets = current_sockets
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self._current_sockets().leave(self)
+
+    def now(self) -> float:
+        return real_monotonic()
+
+    async def sleep(self, seconds: float) -> None:
+        time.sleep(seconds)  # noqa: ASYNC251 - this driver blocks the thread of the caller
+
+    async def run[T](self, call: ClientCall[T], timeout_s: float) -> T:
+        return self._current_sockets().join(self).run(call, real_monotonic() + timeout_s)
 
 
 def _lending[T](sockets: Sockets, batches: Iterator[Batch[T]]) -> Iterator[Batch[T]]:

@@ -4,6 +4,7 @@ This module also has the protocols through which a client reaches an embedded ba
 """
 
 import re
+import sys
 from collections.abc import Callable, Mapping, Sequence
 from os import PathLike
 from time import time_ns
@@ -222,6 +223,13 @@ class ClientOptions:
     def limit_s(self, timeout_s: float | None) -> float:
         """Return the timeout of a call: its own if it has one, and otherwise the client's."""
         return self.timeout_s if timeout_s is None else _time_limit(timeout_s)
+
+    def for_watches(self) -> "ClientOptions":
+        """Return these options for the connection that watches share.
+
+        Each watch has one call in flight. With a limit, some watches would get no changes while the others wait.
+        """
+        return attrs.evolve(self, max_in_flight=sys.maxsize)
 
     def pinned_to(self, address: str, retry: RetryPolicy = ONE_TRY, *, any_bank: bool = False) -> "ClientOptions":
         """Return these options for a client that speaks only to the node at `address`. By default it tries once.
