@@ -291,9 +291,9 @@ class LimitsSection:
 
     max_in_flight: int = setting(
         kinds.whole(1, 1_000_000),
-        "How many writes may wait for a response on this node, over all connections. The same number of reads, and of calls "
-        "forwarded to each other node, may wait besides. More are refused with a retry delay. One caller alone gets 8 of 9 slots, "
-        "so that others still find one.",
+        "How many writes may wait for a response on this node, over all connections. The same number of reads, of watches, "
+        "and of calls forwarded to each other node may wait besides. More are refused with a retry delay. One caller alone gets "
+        "8 of 9 slots, so that others still find one.",
         default="10000",
     )
     max_rate: int = setting(

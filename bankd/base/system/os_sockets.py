@@ -6,7 +6,7 @@ import select
 import socket
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Final
 
 HAS_UNIX_SOCKETS: Final = sys.platform != "win32"
@@ -46,6 +46,16 @@ def enable_keepalive(tcp: socket.socket) -> None:
     for name, value in KEEPALIVE_OPTIONS.items():
         if hasattr(socket, name):  # Otherwise the system's default applies.
             tcp.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
+
+
+def defer_accept(listening: socket.socket, seconds: int) -> None:
+    """Let `accept` return a connection only when its first bytes have arrived, or after about `seconds`.
+
+    Only Linux can do that. Elsewhere this does nothing.
+    """
+    if sys.platform == "linux":
+        with suppress(OSError):  # A sandbox may lack the option.
+            listening.setsockopt(socket.IPPROTO_TCP, socket.TCP_DEFER_ACCEPT, seconds)
 
 
 @contextmanager

@@ -136,8 +136,8 @@ class Faults:
         """Take all slots for in-flight calls, so that these nodes refuse reads and writes as overloaded."""
         for node_id in node_ids:
             node = self._world.node(node_id)
-            for method in (Method.TRANSFER, Method.GET_BALANCE, Method.DRY_RUN):
-                limiter = node.limiter_for(method)
+            methods = (Method.TRANSFER, Method.GET_BALANCE, Method.DRY_RUN)
+            for limiter in (*map(node.limiter_for, methods), node.poll_limiter):
                 # One caller may take only a share of the slots, so invent a new caller for each slot.
                 while True:
                     caller = f"other {len(self._taken_slots)}"

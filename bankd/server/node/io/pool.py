@@ -7,12 +7,19 @@ Each kind has a limit of its own (bankd/server/process/descriptors.py), so that 
 - Clients: a new one replaces an idle one of the caller that has the most (bankd/server/auth/limits.py). If none is
   idle, it replaces a busy one of a caller that has at least two more connections than the new client's caller. If
   there is no such caller, the new client is refused.
+- Watchers, which are clients whose only calls are long polls that wait for a change: they may use every free place.
+  But while they have more than WATCHERS_SHARE of all places, a new client replaces one of them, and no other client.
 - Unauthenticated ("untrusted") clients, which have no rights: each gives way to any new client, and is asked to leave
   after UNTRUSTED_CHECKS_MAX seconds.
 - Peers: each has one connection, and a new one replaces the old one. Peers that are in no configuration known here have
   a limit (tasks/acceptor.py).
 - Nodes that send gossip (the role MESH): each has one connection. Beyond the limit, a new one replaces the one that has
   been idle the longest.
+
+After a failover all clients connect at once. If their handshakes replaced each other, few would finish, and the others
+would come again. So the node pauses accepting while the handshakes are near their limit, and new connections wait in
+the listen backlog. In a flood that would keep real clients waiting behind the flood. So the pauses have a budget of
+time, which only clients with rights refill quickly. Once it is used up, the node accepts and replaces as above.
 
 Once a second, `close_dead` closes connections that do not read what is sent to them, peers that have stopped sending
 pings, and connections that have been idle for long.
@@ -32,6 +39,7 @@ from typing import Final, Protocol
 
 import trio
 
+from bankd.errors import Code, Refusal
 from bankd.server.node.io.buffers import Buffered, Buffers
 from bankd.server.node.io.sender import FrameSender, no_limit
 from bankd.server.process.descriptors import ConnectionLimits
@@ -40,6 +48,7 @@ from bankd.types import NodeId
 from bankd.wire.frames import FrameKind, encode_frame
 from bankd.wire.hello import Hello, PeerRole
 from bankd.wire.methods import Method
+from bankd.wire.refusal_codec import encode_refusal
 from bankd.wire.tls.session import SESSION_BYTES_MAX, TlsSession
 
 CHECK_INTERVAL_S: Final = 1.0  # the interval between calls of `close_dead`
@@ -52,6 +61,20 @@ UNTRUSTED_LEAVE_CHECKS: Final = 2  # further checks, to answer the calls that it
 # The buffers may take this many times the `share_bytes` of `fit_memory`. Handshakes may take one such share, and
 # untrusted clients another.
 BUFFERS_SHARES: Final = 2
+WATCHERS_SHARE: Final = 3 / 4  # of the places for clients, which watchers keep at a full node
+# Accepting pauses at this part of the limit of handshakes. The rest is for those accepted but not yet registered.
+HANDSHAKES_NEARLY_FULL: Final = 3 / 4
+PAUSE_S_MAX: Final = 2.0  # the budget for these pauses, and so the longest time that a flood delays a new connection
+PAUSE_S_PER_CHECK: Final = 0.1  # refills the budget, so a lasting flood pauses accepting for a tenth of the time
+PAUSE_S_PER_CLIENT: Final = 0.02  # refills it for each client with rights; several times what a TLS handshake takes
+
+TOO_MANY_WATCHERS: Final = Refusal(
+    Code.RESOURCE_EXHAUSTED,
+    "TOO_MANY_CONNECTIONS",
+    "too many clients wait for changes at this node (let the watches of each process share one client)",
+    retryable=True,
+    retry_after_ms=500,
+)
 
 
 class AcceptedConnection(Buffered, Protocol):
@@ -91,6 +114,8 @@ class Connections:
             PeerRole.MESH: MESH_IDLE_CHECKS_MAX,
         }
         self._handshaking: dict[trio.CancelScope, str] = {}  # from which host; the oldest first
+        self._handshake_ended = trio.lowlevel.ParkingLot()
+        self._pause_budget_s = PAUSE_S_MAX
         self._clients: dict[AcceptedConnection, None] = {}
         self._untrusted: dict[AcceptedConnection, int] = {}  # clients without rights, and for how many checks
         self._nodes: dict[PeerRole, dict[NodeId, AcceptedConnection]] = {PeerRole.PEER: {}, PeerRole.MESH: {}}
@@ -111,17 +136,35 @@ class Connections:
         self._buffers.bytes_max = BUFFERS_SHARES * share_bytes
         self._untrusted_max = max(share_bytes // SESSION_BYTES_MAX, 1)
 
+    @property
+    def _handshakes_max(self) -> int:
+        return min(self._limits.handshaking, self._untrusted_max)
+
+    async def wait_room_for_handshake(self) -> None:
+        """Wait until the handshakes are well below their limit, or the budget for such pauses is used up."""
+        while len(self._handshaking) >= HANDSHAKES_NEARLY_FULL * self._handshakes_max and self._pause_budget_s > 0:
+            began_s = trio.current_time()
+            with trio.move_on_after(self._pause_budget_s) as timeout:
+                await self._handshake_ended.park()
+            self._pause_budget_s = max(self._pause_budget_s - (trio.current_time() - began_s), 0.0)
+            if timeout.cancelled_caught:
+                return
+
+    def _refill_pause_budget(self, seconds: float) -> None:
+        self._pause_budget_s = min(self._pause_budget_s + seconds, PAUSE_S_MAX)
+
     @contextmanager
     def handshaking(self, timeout_s: float, host: str) -> Iterator[trio.CancelScope]:
         """Register a handshake. The scope is cancelled after `timeout_s`, or earlier to make room for newer ones."""
         with trio.CancelScope(deadline=trio.current_time() + timeout_s) as scope:
             self._handshaking[scope] = host
-            if len(self._handshaking) > min(self._limits.handshaking, self._untrusted_max):
+            if len(self._handshaking) > self._handshakes_max:
                 self._evict_handshake()
             try:
                 yield scope
             finally:
                 self._handshaking.pop(scope, None)
+                self._handshake_ended.unpark_all()
 
     def _evict_handshake(self) -> None:
         """Cancel the oldest handshake of the host that has the most. Those in `timeout_paused` are exempt."""
@@ -141,6 +184,10 @@ class Connections:
         if not is_full:
             return True
         counts = Counter(client.sender.caller for client in self._clients)
+        watchers = [client for client in self._clients if client.sender.only_waits]
+        if has_rights and len(watchers) > WATCHERS_SHARE * self._limits.clients:
+            self._turn_away_watcher(watchers, counts)
+            return True
         # Prefer a client without a call in progress, then one of the caller with the most, then the longest idle.
         replaced = max(
             self._clients,
@@ -151,6 +198,21 @@ class Connections:
             return False
         self._dismiss(replaced)
         return True
+
+    def _turn_away_watcher(self, watchers: list[AcceptedConnection], counts: Counter[str]) -> None:
+        """Close a watcher of the caller with the most connections: of those with the fewest polls, the newest.
+
+        Taking the newest leaves most watchers undisturbed. The others take turns in the last places, and each gets its
+        changes before it waits again.
+
+        The watcher gets an error for its whole connection, so it tries another node, or comes back after a pause. After
+        a GOAWAY it would connect again at once, and replace the next watcher.
+        """
+        watcher = max(
+            reversed(watchers), key=lambda client: (counts[client.sender.caller], -len(client.sender.waiting_polls))
+        )
+        watcher.sender.push(encode_frame(FrameKind.ERROR, Method.NONE, 0, encode_refusal(TOO_MANY_WATCHERS)))
+        self._finish(watcher)
 
     def _close_oldest_untrusted(self) -> None:
         """Close the oldest client without rights of the host that has the most, at once: its memory is needed."""
@@ -163,6 +225,10 @@ class Connections:
     def _dismiss(self, client: AcceptedConnection) -> None:
         """Ask a client to connect again for its next call, and end the connection."""
         send_goaway(client.sender)
+        self._finish(client)
+
+    def _finish(self, client: AcceptedConnection) -> None:
+        """Free a client's place, and end its connection once it has read what is queued."""
         client.sender.finish()
         client.sender.scope.deadline = trio.current_time() + LINGER_S
         self._unlist(client)
@@ -182,7 +248,9 @@ class Connections:
         connection.sender.on_growth = partial(self._count_buffers, connection)
         if connection.peer is None:
             self._clients[connection] = None
-            if not connection.has_rights:
+            if connection.has_rights:
+                self._refill_pause_budget(PAUSE_S_PER_CLIENT)
+            else:
                 self._untrusted[connection] = 0
             return
         nodes = self._nodes[connection.role]
@@ -221,6 +289,7 @@ class Connections:
             elif (tls := connection.sender.tls) is not None and tls.needs_new_keys:
                 _renew_tls_keys(connection, tls)
         self._check_untrusted()
+        self._refill_pause_budget(PAUSE_S_PER_CHECK)
 
     def _check_untrusted(self) -> None:
         """Ask clients to leave that have long had no rights. Rights may come and go while a client is connected."""

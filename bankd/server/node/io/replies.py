@@ -10,11 +10,13 @@ from typing import Final
 
 from bankd.core.replica.effects import ReadDone
 from bankd.errors import Refusal
+from bankd.wire.call_table import POLL_ANSWER_BYTES
 from bankd.wire.frames import Frame
 from bankd.wire.requests import Request
 from bankd.wire.responses import Result, encode_response
 
 CONGESTED_BYTES: Final = 1024 * 1024  # far more than a round trip's worth, whatever the path
+BACKED_UP_BYTES: Final = 2 * CONGESTED_BYTES  # One more page of changes still fits into a connection's outbox.
 
 CallResult = Result | ReadDone
 
@@ -37,6 +39,8 @@ class Replies(ABC):
         self.expected_bytes = 0  # estimated size of the answers still due
         self.expected_write_bytes = 0  # the part of them that answers writes
         self.forwarded_calls = 0  # calls that another node has not answered yet
+        # The long polls that wait for a change, by call id. Each has a function that ends its wait (change_waits.py).
+        self.waiting_polls: dict[int, Callable[[], None]] = {}
         # Set when unanswered writes have kept the connection congested for STALL_S (tasks/requests.py), and cleared
         # when a write gets its result. While it is set, waiting writes alone do not stop the reading of requests.
         self.writes_stall = False
@@ -76,6 +80,17 @@ class Replies(ABC):
     def busy(self) -> bool:
         """Whether anything still has to be sent or answered."""
         return self._bytes + self.expected_bytes + self.forwarded_calls > 0
+
+    @property
+    def only_waits(self) -> bool:
+        """Whether it is `busy` only with long polls that wait for a change."""
+        polls_bytes = POLL_ANSWER_BYTES * len(self.waiting_polls)
+        return 0 < polls_bytes == self._bytes + self.expected_bytes + self.forwarded_calls
+
+    @property
+    def is_backed_up(self) -> bool:
+        """Whether the caller has left so many bytes unread that a long poll must not add its page."""
+        return self._bytes > BACKED_UP_BYTES
 
     @property
     def congested(self) -> bool:

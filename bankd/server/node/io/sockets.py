@@ -7,13 +7,18 @@ from typing import Any, Final
 
 import trio
 
-from bankd.base.system.os_sockets import allow_rebinding, enable_keepalive
+from bankd.base.system.os_sockets import allow_rebinding, defer_accept, enable_keepalive
 from bankd.base.text.address import split_address
 from bankd.errors import AddressUnusable
 from bankd.server.node.io.error_text import os_error_text
 from bankd.server.node.io.transport import TcpListener, TcpTransport, Transport
 
-LISTEN_BACKLOG: Final = 128
+# After a failover all clients connect at once. A client that finds the backlog full loses a second or more, until TCP
+# sends its SYN again. Linux caps the backlog at net.core.somaxconn, whose default is this number.
+LISTEN_BACKLOG: Final = 4096
+# For about this long, a connection that has sent nothing stays in the kernel. So it takes no place among the handshakes
+# (pool.py), whether it belongs to a flood, or to a busy process that opens many connections.
+SILENT_S: Final = 3
 
 MakeSocket = Callable[[int, int, int], socket.socket]
 AddressInfo = tuple[Any, ...]  # an item of what socket.getaddrinfo returns
@@ -102,6 +107,7 @@ def _listen_at(listening: socket.socket, address: Any) -> socket.socket:
         if listening.family == socket.AF_INET6:
             listening.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)  # whatever net.ipv6.bindv6only says
         enable_keepalive(listening)  # Accepted sockets inherit it.
+        defer_accept(listening, SILENT_S)
         listening.bind(address)
         listening.listen(LISTEN_BACKLOG)
     except BaseException:

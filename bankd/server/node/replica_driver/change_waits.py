@@ -42,6 +42,10 @@ class ChangeWait:
     def read(self) -> ReadCall:
         return ReadCall(self, self.query, self.mode, self.deadline_ns)
 
+    def expire(self) -> None:
+        """End the wait at the next tick. The call then gets its page, even if that is empty."""
+        self.until_ns = 0
+
 
 @attrs.define(eq=False)
 class ChangeWaits:
@@ -84,6 +88,7 @@ class ChangeWaits:
         wait.has_waited, wait.is_behind = True, page.more
         self._next_index = min(self._next_index, page.position.index) if self._waits else page.position.index
         self._waits.append(wait)
+        wait.call.replies.waiting_polls[wait.call.call_id] = wait.expire
         return True
 
     def take_due(self, ledger: Ledger, has_leader: bool, now_ns: int) -> list[ReadCall]:
@@ -127,11 +132,12 @@ class ChangeWaits:
         return self._take(self._waits)
 
     def _expire(self, is_over: Callable[[ChangeWait], bool]) -> None:
-        """Expire the matching waits, so that their next read is returned even if it is empty."""
         for wait in filter(is_over, self._waits):
-            wait.until_ns = 0
+            wait.expire()
 
     def _take(self, due: list[ChangeWait]) -> list[ReadCall]:
         if taken := set(due):
             self._waits = [wait for wait in self._waits if wait not in taken]
+        for wait in due:
+            wait.call.replies.waiting_polls.pop(wait.call.call_id, None)  # A faulty client may use an id twice.
         return [wait.read() for wait in due]

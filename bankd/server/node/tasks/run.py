@@ -13,7 +13,6 @@ and serves meanwhile. If a membership change aborted the transfer, the node trie
 """
 
 from collections.abc import Awaitable, Callable
-from functools import partial
 from typing import Final
 
 import trio
@@ -35,7 +34,6 @@ from bankd.server.node.tasks.history_repair import repair_history
 from bankd.server.node.tasks.preferred_leaders import keep_preferred_leader
 from bankd.server.node.tasks.readiness import report_readiness
 from bankd.server.node.tasks.resource_watch import watch_resources
-from bankd.server.process.exit_deadline import ExitDeadline
 from bankd.storage.files.disk import OsDisk
 from bankd.storage.replica.start import tick_s
 
@@ -97,8 +95,7 @@ async def run_tasks(
             links.start_soon(deadline.watch, node.members.run)
             async with trio.open_nursery() as handlers:  # ends after the listeners, with a deadline
                 async with trio.open_nursery() as accepting:  # cancelled first: no new connections
-                    handle = partial(_serve_connection, deadline, acceptor)
-                    accepting.start_soon(partial(trio.serve_listeners, handle, listeners, handler_nursery=handlers))
+                    accepting.start_soon(acceptor.accept, listeners, handlers, deadline)
                     if config.cluster.lead_at_once and not config.cluster.join:
                         node.replica.raft.campaign_if_alone()
                         node.loop.wake()
@@ -111,11 +108,6 @@ async def run_tasks(
                 handlers.cancel_scope.deadline = trio.current_time() + LAST_ANSWERS_S_MAX
             links.cancel_scope.cancel()
         core.cancel_scope.cancel()
-
-
-async def _serve_connection(deadline: ExitDeadline, acceptor: Acceptor, stream: Transport) -> None:
-    with deadline.watching():
-        await acceptor.serve(stream)
 
 
 async def _tick(node: Node, period_s: float) -> None:

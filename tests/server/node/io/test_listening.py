@@ -2,7 +2,8 @@
 
 import errno
 import socket
-from contextlib import AsyncExitStack
+import sys
+from contextlib import AsyncExitStack, ExitStack
 
 import pytest
 import trio
@@ -63,3 +64,17 @@ async def test_host_that_this_machine_has_no_address_of_is_refused_in_the_words_
 
     with pytest.raises(AddressUnusable, match=r"cannot listen on .*:7401: cannot assign requested address"):
         await listen_tcp(f"{host}:7401", nothing)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux defers the accept")
+async def test_many_connections_wait_in_the_backlog_and_silent_ones_take_no_turn():  # N09
+    [port] = free_ports(1)
+    [listener] = await listen_tcp(f"127.0.0.1:{port}")
+    async with listener:
+        with ExitStack() as opened:
+            opened.enter_context(socket.create_connection(("127.0.0.1", port)))
+            for _ in range(300):
+                opened.enter_context(socket.create_connection(("127.0.0.1", port), timeout=10)).send(b"hello")
+            async with await listener.accept() as first:
+                with trio.fail_after(10):
+                    assert await first.receive_some() == b"hello"

@@ -1,7 +1,7 @@
 """The rounds: who is closed because it takes nothing, says nothing, or takes the least when all take too little."""
 
 import math
-from contextlib import asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager
 
 import attrs
 import pytest
@@ -11,6 +11,8 @@ from trio.testing import wait_all_tasks_blocked
 from bankd.server.node.io.pool import (
     BUFFERS_SHARES,
     CLIENT_IDLE_CHECKS_MAX,
+    PAUSE_S_MAX,
+    PAUSE_S_PER_CLIENT,
     STALLED_CHECKS_MAX,
     Connections,
     timeout_paused,
@@ -147,6 +149,18 @@ async def test_flood_of_handshakes_from_one_host_keeps_no_other_host_out():  # N
             await wait_all_tasks_blocked()
         assert [scope.cancelled_caught for scope in scopes] == [False, *[True] * 13, *[False] * 7]
         nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize("has_rights", [True, False])
+async def test_only_a_client_with_rights_lets_the_node_wait_longer_for_handshakes(has_rights, autojump_clock):  # N09
+    async with connections_of() as (connections, _):
+        with ExitStack() as handshakes:
+            for _ in range(8):
+                handshakes.enter_context(connections.handshaking(1000, "host"))
+            await connections.wait_room_for_handshake()
+            connections.add(FakeConnection(FrameSender(make_pair()[0], bytes_max=10**6), has_rights=has_rights))
+            await connections.wait_room_for_handshake()
+    assert trio.current_time() == pytest.approx(PAUSE_S_MAX + has_rights * PAUSE_S_PER_CLIENT)
 
 
 async def test_handshake_that_waits_for_this_node_is_not_replaced():

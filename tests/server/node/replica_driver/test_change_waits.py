@@ -10,8 +10,11 @@ from bankd.core.ledger.queries import ChangePosition, ListChanges
 from bankd.core.ledger.reads import history
 from bankd.pb.ledger_pb2 import ListChangesRequest
 from bankd.server.auth.roles import Role
+from bankd.server.node.io.sender import FrameSender
+from bankd.server.node.replica_driver.calls import PendingCall
 from bankd.server.node.replica_driver.change_waits import ChangeWait, ChangeWaits
 from bankd.server.node.tasks.watched_files import CHECK_INTERVAL_S
+from bankd.testing.in_process.network import make_pair
 from bankd.types import LINEARIZABLE, AtLeast, LegKind, Stale
 from bankd.wire import client_codec as codec
 from bankd.wire.frames import FrameKind
@@ -144,10 +147,11 @@ async def test_a_position_beyond_the_log_is_refused_without_a_wait(world):
         assert await reason(caller, *waiting_for(None, 99)) == "POSITION_UNKNOWN"
 
 
-def test_no_call_begins_to_wait_at_a_node_that_shuts_down():
+async def test_no_call_begins_to_wait_at_a_node_that_shuts_down():
     """The node would close its connection without an answer."""
     waits = ChangeWaits()
-    wait = ChangeWait(None, ListChanges(ChangePosition(1, 0)), Stale(), until_ns=9, deadline_ns=9)
+    call = PendingCall(FrameSender(make_pair()[0], bytes_max=1), 1, Method.LIST_CHANGES, None, 1, deadline_ns=9)
+    wait = ChangeWait(call, ListChanges(ChangePosition(1, 0)), Stale(), until_ns=9, deadline_ns=9)
     assert waits.begin(attrs.evolve(wait), Ledger(), now_ns=0) is None
     assert len(waits.take_all()) == 1
     assert waits.begin(wait, Ledger(), now_ns=0) == wait.read()

@@ -6,6 +6,7 @@ import trio
 
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.errors import HandshakeRefused
+from bankd.server.node.io.pool import CHECK_INTERVAL_S, PAUSE_S_MAX
 from bankd.server.node.io.replies import CONGESTED_BYTES
 from bankd.server.node.tasks.acceptor import HANDSHAKE_S, UNLISTED_PEERS_MAX
 from bankd.server.process.descriptors import connection_limits
@@ -48,8 +49,40 @@ async def test_silent_connections_beyond_their_bound_close_the_oldest_of_them(wo
     await world.pause()
     assert not any([await ended(caller) for caller in silent])
     silent += await connect_silently(world, N1, 3)
-    await world.pause()
+    await trio.sleep(
+        PAUSE_S_MAX + CHECK_INTERVAL_S
+    )  # The node first waits for them to finish, but not for HANDSHAKE_S.
     assert [await ended(caller) for caller in silent] == [True] * 3 + [False] * ROOM.handshaking
+
+
+@in_world()
+async def test_more_clients_than_places_for_handshakes_connect_at_once_and_none_is_dropped(world):  # N09
+    """Each takes a while to send its Hello. Together they take longer than a flood may pause the node."""
+    for host in world.hosts.values():
+        host.open_files_max = 400
+    await world.start("n1")
+    room = connection_limits(400, peers=len(NODES) - 1)
+
+    async def greet(caller, delay_s):
+        await trio.sleep(delay_s)
+        await caller.stream.send_all(encode_hello(Hello(PeerRole.CLIENT, CLUSTER)))
+        assert (await caller.receive()).kind is FrameKind.HELLO
+
+    async with trio.open_nursery() as nursery:
+        for number in range(2 * room.handshaking):
+            nursery.start_soon(greet, await world.connect(N1), 1.5 if number < room.handshaking else 3.0)
+
+
+@in_world()
+async def test_lasting_flood_delays_a_client_only_at_first(world):  # N09
+    for host in world.hosts.values():
+        host.open_files_max = OPEN_FILES_MAX
+    await world.start("n1")
+    for limit_s in (PAUSE_S_MAX + 0.5, *[0.5] * 5):
+        await connect_silently(world, N1, 3 * ROOM.handshaking)
+        with trio.fail_after(limit_s):
+            await world.dial(N1)
+        await trio.sleep(CHECK_INTERVAL_S)
 
 
 @in_world()

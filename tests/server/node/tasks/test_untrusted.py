@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from bankd.server.auth.roles import Role
-from bankd.server.node.io.pool import BUFFERS_SHARES, UNTRUSTED_CHECKS_MAX, UNTRUSTED_LEAVE_CHECKS
+from bankd.server.node.io.pool import BUFFERS_SHARES, PAUSE_S_MAX, UNTRUSTED_CHECKS_MAX, UNTRUSTED_LEAVE_CHECKS
 from bankd.server.process.memory import SHARE_BYTES_DEFAULT, SHARE_BYTES_MAX, SHARE_BYTES_MIN, Memory, share_bytes
 from bankd.wire.client_codec import encode_submit_transfers
 from bankd.wire.frames import REQUEST_BYTES_MAX, SMALL_FRAME_BYTES_MAX, FrameKind, encode_frame
@@ -150,7 +150,7 @@ def test_memory_limits_handshakes_and_clients_without_rights(run):
         reader = await dial(TOKENS[Role.READER])
         for open_one in (dial, lambda: world.connect("n1")):
             callers = [await open_one() for _ in range(UNTRUSTED_MAX + 2)]
-            await world.pause()
+            await trio.sleep(PAUSE_S_MAX + 1)  # The node first waits for the handshakes to finish.
             assert [await ended(caller) for caller in callers] == [True] * 2 + [False] * UNTRUSTED_MAX
         assert await served(reader)
         assert await served(await dial(TOKENS[Role.READER]))
