@@ -6,7 +6,7 @@ The next poll starts only when the previous page has been sent within the caller
 delays no other caller: at most one page waits for it, and nodes store no state for it. With the position in a page, a
 watch can continue here or at another gateway.
 
-Limits: while a watch waits for a change, it occupies one of a node's read slots.
+Limits: while a watch waits for a change, it occupies one of a node's slots for long polls.
 """
 
 from collections.abc import Callable, Mapping
@@ -57,7 +57,7 @@ class ChangeStreams:
             self._limiter.give_back(caller)
             stream.end()
 
-        call.on_end = end
+        call.on_end, call.is_watch = end, True
         stream.ask(wait_ms=0)  # the caller learns the position immediately
 
 

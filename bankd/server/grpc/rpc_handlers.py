@@ -143,6 +143,7 @@ class RpcHandlers:
             return
         waiting = _Waiting(self, method, call, in_flight, caller, len(body), perf_counter())
         call.on_cancel = waiting.cancel
+        call.is_watch = method is Method.LIST_CHANGES  # The client for Node.js watches with these calls.
         try:
             forget = self.bank.begin(
                 method, body, timeout_s(call.timeout_s), waiting.answer, token, host, call.not_owner

@@ -140,6 +140,17 @@ class Http2Connection:
         """Whether the client has shown that it speaks HTTP/2."""
         return self.reader.greeted
 
+    @property
+    def is_unused(self) -> bool:
+        """Whether the client has been connected since the last check, and has never made a call."""
+        return self.age_s > 0 and not self._last_stream
+
+    @property
+    def only_watches(self) -> bool:
+        """Whether the client follows the change feed, and has no other unary call in progress."""
+        streams = self.streams.values()
+        return any(one.is_watch for one in streams) and all(one.is_watch or one.is_long_lived for one in streams)
+
     def write(self, data: bytes) -> None:
         """Queue bytes in `output`. Put our SETTINGS before the first bytes, and add a delayed PING ACK if it is due."""
         if not self.output:

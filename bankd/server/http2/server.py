@@ -10,6 +10,9 @@ client authenticates within a few round trips, so its connection is seldom the o
 After a restart all clients connect at once, and each is untrusted at first. So if the budget is nearly used up while
 the oldest connection is still making progress, the server pauses accepting, and new ones wait in the listen backlog.
 During a flood the server keeps accepting, because real clients would otherwise wait behind the flood.
+
+Connections that only follow the change feed may use every free place. But at the limit they keep only WATCHERS_SHARE of
+the places, and a new connection replaces one of the others. So watchers cannot lock out clients that pay.
 """
 
 import socket
@@ -18,6 +21,7 @@ from collections.abc import Callable, Iterable
 from errno import EADDRNOTAVAIL, EAFNOSUPPORT
 from functools import partial
 from heapq import nlargest
+from itertools import islice
 from math import inf
 from random import uniform
 from ssl import SSLContext
@@ -31,7 +35,7 @@ from bankd.errors import AddressUnusable, Refusal
 from bankd.server.http2.calls import HOST_SHARE, Call, Service
 from bankd.server.http2.connection import Http2Connection
 from bankd.server.http2.holdings import Holdings
-from bankd.server.http2.transport import ImmediateScheduler, Scheduler, Transport
+from bankd.server.http2.transport import BASE_BYTES, ImmediateScheduler, Scheduler, Transport
 from bankd.server.process.selector import READ, make_selector
 from bankd.wire.tls.session import TlsSession
 
@@ -42,6 +46,9 @@ UNTRUSTED_BYTES_MAX: Final = 512 * 2**20  # memory for untrusted connections, sp
 # Above this part of the untrusted callers' memory, accepting may pause. The rest lets existing connections grow.
 NEARLY_FULL: Final = 3 / 4
 FLOOD_CLOSED_MIN: Final = 16  # A listener counts as flooded once its `closed_untrusted` reaches this.
+WATCHERS_SHARE: Final = 3 / 4  # of the places, which connections that only watch keep at the limit
+# Watchers give way to new connections only while untrusted ones hold less than this. So a flood replaces few of them.
+STARTING_BYTES_MAX: Final = ACCEPTS_AT_ONCE * BASE_BYTES
 POLLS_MAX: Final = 4  # the most polls of the selector in one pass
 ENOUGH_READY: Final = 64  # A pass stops polling once it has served this many sockets.
 CHECK_INTERVAL_S: Final = 1.0
@@ -57,7 +64,7 @@ class _Listener:
 
     `connections` are those that were accepted here and are still open, `by_host` how many each host has.
 
-    `refused` counts the connections that were rejected at the limit since the last check.
+    `refused` counts the connections that were rejected or replaced at the limit since the last check.
     """
 
     socket: socket.socket
@@ -71,6 +78,7 @@ class _Listener:
     # This detects a flood. It rises when an untrusted connection is closed for lack of memory, and falls when one
     # authenticates. The periodic check resets it once the budget is no longer nearly full.
     closed_untrusted: int = 0
+    has_replaced_watcher: bool = False  # until a check finds that no connection was rejected or replaced
 
     def has_room(self, host: str) -> bool:
         """Whether a host may connect once more.
@@ -80,6 +88,22 @@ class _Listener:
         """
         return self.by_host[host] < HOST_SHARE * (self.connections_max - len(self.connections))
 
+    def surplus_watcher(self) -> Transport | None:
+        """Return a connection that only watches, and may give way to a new one.
+
+        The oldest connections are spared, up to WATCHERS_SHARE of the limit. The others give way in the order of their
+        arrival, so each has had time to get its changes.
+
+        A replaced watcher connects again before it calls again. Such unused connections would soon fill these places,
+        so they give way, too, while watchers are being replaced.
+        """
+        if self.untrusted.sum_bytes >= STARTING_BYTES_MAX:
+            return None
+        for connection in islice(self.connections, int(WATCHERS_SHARE * self.connections_max), None):
+            if connection.http2.only_watches or (self.has_replaced_watcher and connection.http2.is_unused):
+                return connection
+        return None
+
     def oldest_untrusted(self) -> Transport:
         """Return the oldest untrusted connection of the host whose untrusted connections use the most memory."""
         return next(iter(self.untrusted.of_largest_host()))
@@ -88,6 +112,10 @@ class _Listener:
         return self.untrusted.sum_bytes > NEARLY_FULL * bytes_max
 
     def should_pause(self, bytes_max: int) -> bool:
+        # Watchers that were replaced come back in bursts. Let the new connections start before more are accepted, or
+        # they would replace each other, and the payers among them. In a flood, this pause ends within two checks.
+        if self.has_replaced_watcher and self.untrusted.sum_bytes >= STARTING_BYTES_MAX:
+            return True
         is_flooded = self.closed_untrusted >= FLOOD_CLOSED_MIN
         return self.is_nearly_full(bytes_max) and not is_flooded and self.oldest_untrusted().is_starting
 
@@ -250,6 +278,10 @@ class GrpcServer:
                 self._pause_listener(listener)
                 return
             host = sockaddr[0].removeprefix("::ffff:")
+            if not listener.has_room(host) and (watcher := listener.surplus_watcher()) is not None:
+                listener.refused += 1
+                listener.has_replaced_watcher = True
+                watcher.close()
             if not listener.has_room(host) and listener.untrusted.sum_bytes:
                 listener.oldest_untrusted().close()
             if not listener.has_room(host):
@@ -384,6 +416,7 @@ class GrpcServer:
         order = lambda connection: (listener.by_host[connection.host], connection.idle_s)  # noqa: E731
         for connection in nlargest(min(listener.refused, ACCEPTS_AT_ONCE), idle, key=order):
             connection.go_away()
+        listener.has_replaced_watcher &= listener.refused > 0
         listener.refused = 0
 
     def _close_listeners(self) -> None:

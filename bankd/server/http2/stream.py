@@ -16,6 +16,7 @@ class Stream:
         "client_ended",
         "closed",
         "credit",
+        "is_watch",
         "missing_bytes",
         "number",
         "receive_window",
@@ -29,6 +30,7 @@ class Stream:
         self.client_ended = False  # The client has half-closed the stream.
         self.closed = False  # nothing can be sent any more
         self.credit = 0  # The stream's send window is the client's initial window size plus this.
+        self.is_watch = False  # Its handler sets this if the call follows the change feed, and so mostly waits.
         self.missing_bytes: int | None = None  # the bytes still due by the content-length, if the request has one
         self.receive_window = STREAM_WINDOW_BYTES
         self.unsent = bytearray()  # response data that is blocked by flow control

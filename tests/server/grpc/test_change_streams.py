@@ -171,6 +171,11 @@ def test_a_wait_without_a_change_sends_nothing_and_goes_on_from_there(watched):
     assert len(client.answers[1].data) == sent
 
 
+def test_a_connection_with_only_a_watch_may_give_way_to_others(watched):
+    _bank, client = watched
+    assert client.server.only_watches
+
+
 def test_a_watch_that_its_caller_leaves_ends_the_call_to_the_node(watched):
     bank, client = watched
     client.send(encode_reset(1, ErrorCode.NO_ERROR))

@@ -138,3 +138,8 @@ def test_bug_costs_its_own_call_and_is_logged_with_its_stack(bank, caplog):
     assert (answer.code, handlers.waiting["writes"]) == (Code.INTERNAL, 0)
     assert "ZeroDivisionError" in caplog.text
     assert "gateway" not in answer.message, "a node has the same handlers"
+
+
+def test_only_a_call_for_changes_counts_as_a_watch(bank):
+    handlers = RpcHandlers(bank, in_flight_max=10)
+    assert [make(handlers, method).is_watch for method in (Method.LIST_CHANGES, Method.TRANSFER)] == [True, False]

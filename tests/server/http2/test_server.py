@@ -140,6 +140,50 @@ async def test_client_without_calls_makes_room_when_there_is_none(client, monkey
         await read_until(stream, client, lambda: any(kind == GOAWAY for kind, _ in client.frames))
 
 
+async def call_and_wait(client, connected, number, *, is_watch):
+    """Make a call that the server does not answer."""
+    waiting = len(client.waiting)
+    await connected.send_all((GREETING if number == 1 else b"") + Client(greets=False).call(number, LATER, b""))
+    while len(client.waiting) == waiting:
+        await trio.lowlevel.checkpoint()
+    client.waiting[-1][0].is_watch = is_watch
+
+
+@asynccontextmanager
+async def full_of_watchers(client):
+    """A server with four places, the connection of its newest watcher, and a function that connects once more."""
+
+    async def connect():
+        return await open_streams.enter_async_context(await trio.open_tcp_stream(HOST, made.port))
+
+    async with AsyncExitStack() as open_streams, serving(client, connections_max=4) as (made, first):
+        for connected in (first, *[await connect() for _ in range(3)]):
+            await call_and_wait(client, connected, 1, is_watch=True)
+        yield made, connected, connect
+
+
+@pytest.mark.parametrize("is_paying", [False, True])
+async def test_watcher_beyond_the_share_of_watchers_makes_room_unless_it_is_paying(client, is_paying):
+    async with full_of_watchers(client) as (_, newest, connect):
+        if is_paying:
+            await call_and_wait(client, newest, 3, is_watch=False)
+            assert await (await connect()).receive_some() == b""
+        else:
+            await call_and_wait(client, await connect(), 1, is_watch=False)
+        assert client.cancelled == ([] if is_paying else [client.waiting[3][0]])
+
+
+async def test_client_that_has_replaced_a_watcher_gets_time_to_start_but_not_to_stay_unused(client, monkeypatch):
+    monkeypatch.setattr(server, "CHECK_INTERVAL_S", 1000)
+    monkeypatch.setattr(server, "STARTING_BYTES_MAX", 1)
+    async with full_of_watchers(client) as (made, _, connect):
+        starting, following = await connect(), await connect()
+        await starting.send_all(GREETING)
+        assert await starting.receive_some(), "the following one waits in the backlog"
+        made.together(partial(made._check, list(made._connections.items())))
+        await call_and_wait(client, following, 1, is_watch=False)
+
+
 async def test_one_host_leaves_room_for_the_connections_of_others(client):
     async def is_refused(host):
         connected = await trio.open_tcp_stream(HOST, made.port, local_address=host)
