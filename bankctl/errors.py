@@ -154,7 +154,8 @@ HINTS_BY_REASON: Final[Mapping[str, Hint]] = {
         "try again, or see bankctl cluster health: it names the file, to copy from a backup if no node has it",
         changed_nothing=True,
     ),
-    "LEADERSHIP_NOT_MOVED": Hint("bankctl cluster status shows which nodes can lead", changed_nothing=True),
+    # A target that was too slow may still campaign, so this hint does not say that nothing was changed.
+    "LEADERSHIP_NOT_MOVED": Hint("bankctl cluster status shows which nodes can lead"),
     "MEMBER_NOT_CONNECTED": Hint("start it, or remove it: bankctl cluster remove-node", changed_nothing=True),
     "NODE_NOT_SEEN": Hint(
         "start it with cluster.join = any node of the cluster; bankctl cluster members lists the known nodes"

@@ -6,6 +6,10 @@ A membership change can take minutes, so a node answers each request early, with
 again until the change is done (core/replica/membership_changes.py). The next request may go to another leader, and an
 interrupted change continues when it is requested again.
 
+A new leader may complete a change that its predecessor began. So once a leader may have acted on a request, the client
+keeps asking through elections and outages. If it must give up, it raises CHANGE_UNDER_WAY, and never an error which
+says that the call had no effect.
+
 A node that lost its disk comes back under its old name in two steps: the old member is removed, and the node is added
 with its new disk. The node may be started only after the first step, so the client waits for it.
 """
@@ -17,9 +21,10 @@ from typing import Final, Protocol
 import attrs
 
 from bankd.client.core import calls, cluster_calls
+from bankd.client.core.call_errors import SEND_AGAIN
 from bankd.client.core.pending import ClientCall, Extension
 from bankd.client.operations import Client
-from bankd.errors import BankError, Code, DeadlineExceeded, Refusal
+from bankd.errors import BankError, Code, OutcomeUnknown, Refusal
 from bankd.status import (
     ClusterVersion,
     DigestReport,
@@ -37,6 +42,9 @@ STEP_S: Final = 5.0  # the timeout of one request of a change; it covers finding
 STATUS_S_MAX: Final = 2.0  # a running node answers for itself immediately
 CALL_S_MIN: Final = 0.001  # with less time left no request is sent, since a clock may not even move by this much
 LAST_CALL_S_MIN: Final = 0.1  # the timeout of a second call, if the first call has used up the time
+
+_ABSENT: Final = ("NODE_NOT_SEEN", "FORMER_MEMBER")  # the reasons for a node that does not run with a new disk
+_MEMBERS_CHANGE: Final = "the change of the members"
 
 Watch = Callable[[MembershipReport], object]  # a callback for the progress of a membership change
 Answers = list[tuple[str, NodeStatus | BankError]]  # for each address, the node's status or the error of the request
@@ -74,7 +82,7 @@ class ClusterOperations(Client, Protocol):
         Raises:
           BankError: with the reason LEADERSHIP_NOT_MOVED, if the target cannot lead, or does not take over within an
             election timeout. A node that has just started applies its log first, so try again.
-          OutcomeUnknown: the response was lost. `node_status` says who leads.
+          OutcomeUnknown: the response was lost, or no new leader was known in time. `node_status` says who leads.
         """
         return await _run(self, cluster_calls.transfer_leader(target), None, timeout_s)
 
@@ -100,7 +108,8 @@ class ClusterOperations(Client, Protocol):
         call again, and the change continues.
 
         Raises:
-          OutcomeUnknown: the time ran out before the change was finished (reason "CHANGE_UNDER_WAY").
+          OutcomeUnknown: a leader may have begun the change, but the client could not see it finish in time (reason
+            "CHANGE_UNDER_WAY"). The change may still take effect.
           BankError: the change is refused. `reason` says why, such as "NODE_NOT_SEEN", "QUORUM_WOULD_BE_LOST" or
             "CHANGE_IN_PROGRESS".
         """
@@ -161,6 +170,7 @@ class ClusterOperations(Client, Protocol):
         With `dry_run` nothing is changed. The result has the version that the cluster would get, and the present index.
 
         Raises:
+          OutcomeUnknown: a leader may have begun the upgrade, which may still take effect (reason "CHANGE_UNDER_WAY").
           BankError: nothing was changed. `reason` is "CHANGE_IN_PROGRESS", "PROGRAM_TOO_OLD" or "MEMBER_NOT_CONNECTED".
             With the last two, `metadata["nodes"]` names the nodes.
         """
@@ -179,7 +189,10 @@ class ClusterOperations(Client, Protocol):
         if dry_run:
             cluster_calls.check_members(statuses, version)
             return ClusterVersion(version, LogIndex(index))
-        return await _run(self, cluster_calls.upgrade(), None, left_s())
+        try:
+            return await _run(self, cluster_calls.upgrade(), None, left_s())
+        except OutcomeUnknown as error:
+            raise _change_under_way("the upgrade", error) from error
 
     async def snapshot(
         self, endpoint: str | None = None, *, at_least: int | None = None, timeout_s: float | None = None
@@ -327,25 +340,34 @@ async def _take_step(
     `last_index` is 0.
     """
     absent_error: BankError | None = None  # the last answer, if it said that the node is not back yet
+    last_error: BankError | None = None  # of the last request, if that got no answer from a leader
+    is_in_doubt = False  # A leader may have acted on a request, and none has answered since.
     while True:
-        left_s = give_up_at - client._driver.now()
-        if left_s < CALL_S_MIN:
-            raise absent_error or _change_under_way()
+        now = client._driver.now()
+        step_s = min(give_up_at - now, STEP_S)
+        if step_s < CALL_S_MIN:
+            if absent_error is not None and not is_in_doubt:
+                raise absent_error
+            raise _change_under_way(_MEMBERS_CHANGE, last_error)
         call = cluster_calls.change_members(step.add, step.remove, is_dry=dry_run)
         try:
-            report = await client._driver.run(call, min(left_s, STEP_S))
+            report = await client._driver.run(call, step_s)
         except BankError as error:
-            if absent_error is not None and isinstance(error, DeadlineExceeded):
-                continue  # If the time is up, the loop raises `absent_error`, which says more than a timeout.
-            # Keep waiting only if the one node to add is absent, and an earlier request has succeeded (`report`). That
-            # is usual in the second step of a replacement, while the removed node has not restarted yet.
-            if error.reason not in ("NODE_NOT_SEEN", "FORMER_MEMBER") or report is None or len(step.add) != 1:
-                raise
-            absent_error = error
-            awaited = step.add[0].node_id
-            watch(attrs.evolve(report, is_done=False, awaited=awaited, last_index=LogIndex(0)))
+            is_in_doubt = is_in_doubt or (isinstance(error, OutcomeUnknown) and not dry_run)
+            if report is None and not is_in_doubt:
+                raise  # No leader has acted on this change.
+            if error.reason in _ABSENT and report is not None and len(step.add) == 1:
+                # This is usual in the second step of a replacement, while the removed node has not restarted yet.
+                absent_error, is_in_doubt = error, False
+                watch(attrs.evolve(report, is_done=False, awaited=step.add[0].node_id, last_index=LogIndex(0)))
+            elif error.code is Code.FAILED_PRECONDITION and (error.retryable or not is_in_doubt):
+                raise  # A leader refuses to go on, and says what it needs.
+            elif client._driver.now() < now + step_s:
+                # The client has given up early, as after a revoked token, or an opposite change by another operator.
+                raise _change_under_way(_MEMBERS_CHANGE, error) from error
+            last_error = error
         else:
-            absent_error = None
+            absent_error, last_error, is_in_doubt = None, None, False
             watch(report)
             if report.is_done or dry_run:
                 return report
@@ -398,6 +420,11 @@ def one_answer_each(answers: Answers, addresses: Iterable[str]) -> Answers:
     return [(listed, answer_at[listed]) for listed in dict.fromkeys(listed_addresses)]
 
 
-def _change_under_way() -> BankError:
-    message = "the change of the members is not finished: ask for the same again, and it continues"
+def _change_under_way(what: str, last_error: BankError | None) -> BankError:
+    """Return the error of a change that a leader may have begun. `last_error` is that of its last request."""
+    message = f"{what} is not finished, and may still take effect: ask for the same again, and it continues"
+    if last_error is not None:
+        # The message of a lost write has advice about ids, which does not apply here.
+        why = last_error.refusal.message.replace(f": {SEND_AGAIN}", "").removeprefix(f"{SEND_AGAIN}; last: ")
+        message += f"; last: {why}"
     return to_error(Refusal(Code.DEADLINE_EXCEEDED, "CHANGE_UNDER_WAY", message, retryable=True))

@@ -3,8 +3,10 @@
 import attrs
 import pytest
 
+from bankd.client import RetryPolicy, SyncBankClient
 from bankd.client.core.cluster_calls import check_members, check_programs
-from bankd.errors import BankError, DeadlineExceeded, SnapshotNotFound, Unavailable
+from bankd.core.replica import refusals
+from bankd.errors import BankError, DeadlineExceeded, OutcomeUnknown, SnapshotNotFound, Unavailable
 from bankd.status import MemberStatus, NodeStatus
 from bankd.types import LINEARIZABLE, LogIndex, TimeNs
 from bankd.wire.methods import Method
@@ -187,3 +189,18 @@ async def test_parts_of_two_snapshots_are_not_mixed(client, server):
     server.snapshots = []
     with pytest.raises(SnapshotNotFound, match="holds no snapshot of index 2"):
         await client.cluster.fetch_snapshot(taken, parts.write, endpoint=server.address)
+
+
+@pytest.mark.parametrize("step", [DropBefore(), Refuse(refusals.upgrade_in_progress(12))], ids=["lost", "waits"])
+def test_upgrade_that_a_leader_may_have_begun_is_under_way(server, step, monkeypatch):
+    take_request = server._request
+
+    def script_upgrade(connection, frame, output):
+        if frame.method == Method.UPGRADE_CLUSTER:
+            server.script(step)
+        take_request(connection, frame, output)
+
+    monkeypatch.setattr(server, "_request", script_upgrade)
+    with SyncBankClient(server.address, retry=RetryPolicy(tries_max=1)) as bank, pytest.raises(OutcomeUnknown) as ended:
+        bank.cluster.upgrade()
+    assert ended.value.reason == "CHANGE_UNDER_WAY"

@@ -5,10 +5,11 @@ import pytest
 
 from bankd.client import ClusterAdmin
 from bankd.client.cluster_operations import is_member_with_its_disk
+from bankd.client.core.call_errors import outcome_unknown
 from bankd.client.toolkit.blocking import run_blocking
 from bankd.client.toolkit.options import ClientOptions
 from bankd.core.replica import refusals
-from bankd.errors import BankError, OutcomeUnknown
+from bankd.errors import BankError, Code, OutcomeUnknown, Refusal
 from bankd.status import MembershipReport, Newcomer
 from bankd.types import DirectoryId, LogIndex, NodeId
 from bankd.wire.methods import Method
@@ -106,3 +107,20 @@ def test_change_that_takes_too_long_ends_with_what_is_missing(last, reason):
 def test_refused_removal_is_not_tried_again():
     with pytest.raises(BankError, match="no running node has the name n3"):
         replace_n3(ScriptedDriver(NOT_RUNNING))
+
+
+@pytest.mark.parametrize(
+    ("answers", "reason"),
+    [
+        ([UNDER_WAY, to_error(refusals.not_leader(None))], "CHANGE_UNDER_WAY"),
+        ([UNDER_WAY, to_error(Refusal(Code.UNAUTHENTICATED, "UNAUTHENTICATED", "revoked"))], "CHANGE_UNDER_WAY"),
+        ([outcome_unknown("", "a later call has requested the opposite change")], "CHANGE_UNDER_WAY"),
+        ([UNDER_WAY, to_error(refusals.opposite_wanted())], "OPPOSITE_WANTED"),
+        ([to_error(refusals.not_leader(None))], "NO_LEADER"),
+    ],
+)
+def test_request_that_the_client_gives_up_early_is_not_repeated_and_hides_no_earlier_one(answers, reason):
+    admin = ClusterAdmin(ScriptedDriver(*answers), ClientOptions(("n1:1",)))
+    with pytest.raises(BankError, match=answers[-1].refusal.message) as ended:
+        run_blocking(admin.remove_node("n3", timeout_s=60.0))
+    assert ended.value.reason == reason

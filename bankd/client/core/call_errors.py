@@ -37,7 +37,7 @@ from bankd.wire.refusal_codec import to_error
 _DEFINITE: Final = frozenset({Code.INVALID_ARGUMENT, Code.ALREADY_EXISTS, Code.NOT_FOUND})
 
 
-_SEND_AGAIN: Final = "outcome unknown, send it again with the same id"
+SEND_AGAIN: Final = "outcome unknown, send it again with the same id"
 _WINSOCK_ERROR_MIN: Final = 10_000
 
 ErrorFor = Callable[[RetryState, str], BankError]  # makes the error of a call, given its tries and its id
@@ -103,7 +103,7 @@ def final_error(refusal: Refusal) -> ErrorFor:
     def error_for(request: RetryState, idempotency_key: str) -> BankError:
         if request.outcome_unknown and refusal.code not in _DEFINITE:
             last = refusal.metadata.get(BACKUP_CAUSE_KEY, refusal.message)
-            return outcome_unknown(idempotency_key, f"{_SEND_AGAIN}; last: {last}", refusal)
+            return outcome_unknown(idempotency_key, f"{SEND_AGAIN}; last: {last}", refusal)
         return to_error(refusal)
 
     return error_for
@@ -117,7 +117,7 @@ def deadline_error(request: RetryState | None, failure: Refusal | None, idempote
     """
     if request is not None and request.outcome_unknown:
         return outcome_unknown(
-            idempotency_key, f"no answer in time: {_SEND_AGAIN}{backup_cause(request)}", request.refusal
+            idempotency_key, f"no answer in time: {SEND_AGAIN}{backup_cause(request)}", request.refusal
         )
     if request is not None and request.refusal is not None:
         return to_error(request.refusal)
@@ -162,5 +162,5 @@ def unreachable(failure: Refusal | None) -> Refusal:
 def closed_error(request: RetryState | None, idempotency_key: str) -> BankError:
     """Return the error of a call on a client that was closed, before the call or during it."""
     if request is not None and request.outcome_unknown:
-        return outcome_unknown(idempotency_key, f"the client was closed: {_SEND_AGAIN}")
+        return outcome_unknown(idempotency_key, f"the client was closed: {SEND_AGAIN}")
     return Unavailable(Refusal(Code.UNAVAILABLE, "CLIENT_CLOSED", "the client is closed"))

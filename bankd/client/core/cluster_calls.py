@@ -63,15 +63,14 @@ def transfer_leader(target: str | None) -> ClientCall[LeadershipMoved]:
 
 
 def change_members(add: Iterable[Newcomer], remove: Iterable[NodeId], *, is_dry: bool) -> ClientCall[MembershipReport]:
-    """Build the call. It does not count as a write, because a second call continues what the first one began."""
-    return ClientCall(
-        Method.CHANGE_MEMBERS, operator_calls.encode_change(add, remove, is_dry=is_dry), _decoder_for(MembershipReport)
-    )
+    """Build the call. It may be resent, because a second call continues what the first one began."""
+    body = operator_calls.encode_change(add, remove, is_dry=is_dry)
+    return ClientCall(Method.CHANGE_MEMBERS, body, _decoder_for(MembershipReport), write=not is_dry)
 
 
 def upgrade() -> ClientCall[ClusterVersion]:
-    """Build the call. It does not count as a write, because a second call waits for the same upgrade."""
-    return _call(operator_calls.UpgradeCluster(), _decoder_for(ClusterVersion))
+    """Build the call. It may be resent, because a second call waits for the same upgrade."""
+    return _call(operator_calls.UpgradeCluster(), _decoder_for(ClusterVersion))._replace(write=True)
 
 
 def wait_for_backup() -> ClientCall[BackupTicket]:

@@ -45,7 +45,7 @@ class RetryState:
 
     def refuse_try(self, refusal: Refusal) -> bool:
         """Record that the present try was refused. Return whether another try can end differently."""
-        is_unknown = refusal.reason == "OUTCOME_UNKNOWN"
+        is_unknown = refusal.reason in ("OUTCOME_UNKNOWN", "UPGRADE_IN_PROGRESS")
         self.in_doubt = self.in_doubt or (is_unknown and self.is_write)
         self.is_sent, self.refusal = False, refusal
         return refusal.retryable or is_unknown

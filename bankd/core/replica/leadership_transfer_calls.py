@@ -57,11 +57,11 @@ class LeadershipTransfer:
 
     def expire(self, now_ns: int, answer: AnswerCall) -> None:
         if self._call is not None and self._call.deadline_ns <= now_ns:
-            self._finish(refusals.leadership_not_moved("no new leader was elected before the deadline", None), answer)
+            self._finish(refusals.change_unknown("no new leader was elected before the deadline"), answer)
 
     def refuse_all(self, refusal: Refusal, answer: AnswerCall) -> None:
         if self._call is not None:
-            self._finish(refusal, answer)
+            self._finish(refusals.change_unknown(refusal.message), answer)
 
     def _finish(self, result: LeadershipMoved | Refusal, answer: AnswerCall) -> None:
         assert self._call is not None, "no call waits for a leadership transfer"

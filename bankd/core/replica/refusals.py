@@ -171,6 +171,12 @@ def leadership_not_moved(message: str, leader_id: NodeId | None) -> Refusal:
     return Refusal(Code.FAILED_PRECONDITION, "LEADERSHIP_NOT_MOVED", message, leader_id=leader_id or "")
 
 
+def change_unknown(why: str, leader_id: str = "") -> Refusal:
+    """For an operator's call that this node has acted on as the leader, and cannot follow to its end."""
+    message = f"{why}; the change may still take effect"
+    return Refusal(Code.UNKNOWN, "OUTCOME_UNKNOWN", message, retryable=True, leader_id=leader_id)
+
+
 def change_in_progress(current: Configuration) -> Refusal:
     message = "another membership change is in progress"
     if current.voters_outgoing:

@@ -2,6 +2,9 @@
 
 A call is answered when the change is done, or after `REPORT_NS` with the progress so far.
 The caller can then show the progress, and retry.
+
+A call that has waited may have put its change into the log, where the next leader can find it. So such a call is never
+refused as UNAVAILABLE, which would say that nothing has happened.
 """
 
 from collections.abc import Callable
@@ -10,7 +13,7 @@ from typing import Final
 from bankd.core.replica import refusals
 from bankd.core.replica.effects import AnswerCall, Result
 from bankd.core.replica.events import ChangeCall, UpgradeCall
-from bankd.errors import Refusal
+from bankd.errors import Code, Refusal
 
 REPORT_NS: Final = 500_000_000
 CALLS_MAX: Final = 16  # these calls come from operators, not from clients
@@ -21,6 +24,7 @@ class WaitingCalls[C: (ChangeCall, UpgradeCall)]:
 
     def __init__(self) -> None:
         self.calls: list[tuple[int, C]] = []  # unanswered calls, with the time by which each must be answered
+        self._waited_count = 0  # So many of the first `calls` have waited.
 
     def add(self, call: C, now_ns: int, answer: AnswerCall) -> None:
         if len(self.calls) >= CALLS_MAX:
@@ -35,13 +39,15 @@ class WaitingCalls[C: (ChangeCall, UpgradeCall)]:
         it must return a result.
         """
         waiting = []
-        for until_ns, call in self.calls:
+        for position, (until_ns, call) in enumerate(self.calls):
             result = result_of(call, until_ns <= now_ns)
             if result is None:
                 waiting.append((until_ns, call))
+            elif position < self._waited_count and isinstance(result, Refusal) and result.code is Code.UNAVAILABLE:
+                answer(call.reply_to, refusals.change_unknown(result.message, result.leader_id))
             else:
                 answer(call.reply_to, result)
-        self.calls = waiting
+        self.calls, self._waited_count = waiting, len(waiting)
 
     def refuse_all(self, refusal: Refusal, answer: AnswerCall) -> None:
         self.answer_each(lambda _call, _is_due: refusal, 0, answer)

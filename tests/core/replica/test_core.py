@@ -376,6 +376,7 @@ def test_leadership_transfer_blocks_others_after_the_deadline_of_its_call():
     group.now_ns = 10
     group.pass_ticks(N1, SWEEP - 1)
     assert "deadline" in refusal(group, "h").message
+    assert refusal(group, "h").reason == "OUTCOME_UNKNOWN"
     group.step(N1, calls(TransferLeadershipCall("again", N3, NEVER_NS)))
     assert "in progress" in refusal(group, "again").message
     group.pass_ticks(N1, ELECTION_TICKS)

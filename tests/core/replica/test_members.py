@@ -183,4 +183,5 @@ def test_deposed_leader_answers_every_change_and_their_number_is_limited():  # B
     assert [mark for mark in marks if mark in group.answers] == marks[-1:]
     group.tick(N1, 2 * ELECTION_TICKS)
     reasons = [result.reason for mark in marks if isinstance(result := group.answers[mark], Refusal)]
-    assert reasons == ["NO_LEADER"] * CALLS_MAX + ["OVERLOADED"]
+    # The removal is in its log, so it may still take effect if this node is elected again.
+    assert reasons == ["OUTCOME_UNKNOWN"] * CALLS_MAX + ["OVERLOADED"]

@@ -164,10 +164,8 @@ def test_quarantined_node_answers_waiting_calls_and_sends_nothing_else():
     effects = group.carry_out(N1)
     assert effects == Effects(replies=effects.replies, diverged=group.diverged[N1])
     reasons = {mark: refusal(group, mark).reason for mark in group.answers.keys() - before}
-    assert reasons.pop("logged") == "OUTCOME_UNKNOWN"
-    assert reasons == dict.fromkeys(
-        ("gathered", "linearizable", "at_least", "digest", "hand_over", "snapshot"), "QUARANTINED"
-    )
+    assert reasons.pop("logged") == reasons.pop("hand_over") == "OUTCOME_UNKNOWN"
+    assert reasons == dict.fromkeys(("gathered", "linearizable", "at_least", "digest", "snapshot"), "QUARANTINED")
     assert leader.waiting_calls == 0
 
 
