@@ -53,7 +53,7 @@ def encrypt(cluster: LocalCluster) -> None:
     certs = certificates_of(cluster)
     with redirect_stdout(sys.stderr):
         bankd(["cert", "ca", cluster.name, "--dir", str(certs)])
-        bankd(["cert", "node", *cluster.nodes, "--dir", str(certs)])
+        bankd(["cert", "node", *cluster.nodes, "--host", "127.0.0.1", "--dir", str(certs)])
     for name, node in cluster.nodes.items():
         with node.config_path.open("a") as config:
             config.write(f'\n[tls]\nmode = "dial"\ncertificate = "{certs}/{name}.pem"\nkey = "{certs}/{name}.key"\n')
