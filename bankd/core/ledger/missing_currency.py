@@ -18,8 +18,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import count, repeat
 from typing import NamedTuple
 
-import attrs
-
 from bankd.core.ledger.commands import (
     WITH_TWO_ACCOUNTS,
     Command,
@@ -33,6 +31,7 @@ from bankd.core.ledger.commands import (
     TransactionsDone,
     TransfersDone,
 )
+from bankd.core.ledger.partial_writes import RowOutcome, with_transactions, with_transfers
 from bankd.core.ledger.state.accounts import Accounts
 from bankd.core.ledger.state.currencies import DEFAULT_NUMBER
 from bankd.core.ledger.state.transfers import NO_ACCOUNT, Transfers
@@ -71,15 +70,6 @@ def find_missing_currencies(accounts: Accounts, transfers: Transfers, command: C
     return {position: currency for position, currency in found.items() if ids[position] not in logged_ids}
 
 
-def other_payments(command: Command, missing: MissingCurrencies) -> SubmitTransfers | SubmitTransactions | None:
-    """Return a command without the payments in `missing`, or None if it has no others."""
-    if isinstance(command, SubmitTransfers):
-        return command.select([row not in missing for row in range(len(command))]) or None
-    assert isinstance(command, SubmitTransactions), f"{command} has no payments"
-    others = [one for position, one in enumerate(command.transactions) if position not in missing]
-    return attrs.evolve(command, transactions=others) if others else None
-
-
 def whole_outcome(command: Command, logged: Outcome | None, missing: MissingCurrencies) -> Outcome:
     """Return the outcome of a whole command. `logged` is that of its `other_payments`, or None if it has none."""
     if logged is None:
@@ -91,24 +81,21 @@ def whole_outcome(command: Command, logged: Outcome | None, missing: MissingCurr
 
 
 def _with_refused_transfers(logged: TransfersDone, missing: MissingCurrencies) -> TransfersDone:
-    logged_rows = [row for row in range(len(logged.outcomes) + len(missing)) if row not in missing]
-    outcomes = bytearray([Reason.CURRENCY_MISMATCH.status]) * (len(logged_rows) + len(missing))
-    for row, outcome in zip(logged_rows, logged.outcomes, strict=True):
-        outcomes[row] = outcome
-    details = {logged_rows[row]: detail for row, detail in logged.details.items()}
-    for row, lacking in missing.items():
-        details[row] = RowDetail(_NO_INDEX, _NO_TIME, reason=Reason.CURRENCY_MISMATCH, needed_currency=lacking.code)
-    return TransfersDone(logged.index, logged.time_ns, bytes(outcomes), details, logged.currencies)
+    reason = Reason.CURRENCY_MISMATCH
+    refused: dict[int, RowOutcome] = {
+        row: (reason.status, RowDetail(_NO_INDEX, _NO_TIME, reason=reason, needed_currency=lacking.code))
+        for row, lacking in missing.items()
+    }
+    return with_transfers(logged, refused, logged.currencies)
 
 
 def _with_refused_transactions(logged: TransactionsDone, missing: MissingCurrencies) -> TransactionsDone:
-    outcomes = list(logged.outcomes)
+    refused = {}
     currencies = dict.fromkeys(logged.currencies)  # an ordered set
     for position, (code, leg, named) in missing.items():
-        refused = TransactionDone(Reason.CURRENCY_MISMATCH, _NO_INDEX, _NO_TIME, leg, needed_currency=code)
-        outcomes.insert(position, refused)
+        refused[position] = TransactionDone(Reason.CURRENCY_MISMATCH, _NO_INDEX, _NO_TIME, leg, needed_currency=code)
         currencies.update(dict.fromkeys(named))
-    return TransactionsDone(outcomes, tuple(currencies))
+    return with_transactions(logged, refused, tuple(currencies))
 
 
 def _in_transfers(accounts: Accounts, batch: SubmitTransfers) -> Iterator[tuple[int, MissingCurrency]]:

@@ -29,8 +29,9 @@ from bankd.core.ledger.excerpt import (
     slices,
     weight,
 )
-from bankd.core.ledger.missing_currency import MissingCurrencies, other_payments, whole_outcome
+from bankd.core.ledger.missing_currency import MissingCurrencies, whole_outcome
 from bankd.core.ledger.openings import Openings
+from bankd.core.ledger.partial_writes import other_payments
 from bankd.core.ledger.spilled import RecordedRequest, RowsWanted, SpilledTransfer
 from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
 from bankd.core.ledger.state.blocks import OpenHold

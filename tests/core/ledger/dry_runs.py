@@ -6,7 +6,8 @@ from bankd.client.core import dry_run as requests
 from bankd.client.core.pending import ClientCall
 from bankd.core.ledger import core, partial_ledger
 from bankd.core.ledger.commands import CreateAccount, RequestConflict, SubmitTransfers, Unreadable
-from bankd.core.ledger.missing_currency import other_payments, whole_outcome
+from bankd.core.ledger.missing_currency import whole_outcome
+from bankd.core.ledger.partial_writes import other_payments
 from bankd.core.ledger.reads import dry_runs
 from bankd.core.ledger.state import transfers
 from bankd.errors import IdConflict, Refusal

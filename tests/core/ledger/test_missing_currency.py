@@ -6,7 +6,8 @@ import attrs
 import pytest
 
 from bankd.core.ledger.commands import SubmitTransactions, SubmitTransfers
-from bankd.core.ledger.missing_currency import other_payments, whole_outcome
+from bankd.core.ledger.missing_currency import whole_outcome
+from bankd.core.ledger.partial_writes import other_payments
 from bankd.types import NO_FLOOR, Reason
 from tests.core.ledger.bank import Bank
 from tests.core.ledger.legs import currency, hold, open_, pay, submit, transaction

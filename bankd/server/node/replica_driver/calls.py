@@ -37,7 +37,6 @@ class PendingCall:
     note: Note | None = None  # a callback that records the answer in the audit log or a trace
     rights: RightsLookup | None = None  # returns the caller's rights, if they must be checked again for the answer
     within: Within = ()  # the account prefixes that the caller could read when the call was admitted; () means all
-    origin: bytes = b""  # who has sent a write, if calls are checked
     flags: int = 0  # of its frame
     missing: MissingCurrencies | None = None  # the payments of a write that were kept out of the log
 
