@@ -42,6 +42,8 @@ PROGRESS_BYTES: Final = 16 * 1024
 
 FLAG_HOPPED: Final = 1  # forwarded once by a node: never forwarded again
 FLAG_BACKGROUND: Final = 2  # a write that is no sign of traffic, so it takes the bank from no other instance
+FLAG_PIPELINED: Final = 4  # a write that must not overtake the earlier writes on its connection
+FLAG_BUNDLE: Final = 8  # a write that a node has joined from the calls of several clients, and can split again
 FLAG_SKIPPED: Final = 0x100  # never sent on the wire: the decoder has dropped the body of this request
 
 _PREFIX: Final = Struct("<II")  # length, crc

@@ -8,6 +8,7 @@ from bankd.core.ledger.commands import SubmitTransactions, SubmitTransfers
 from bankd.core.versions import Versions
 from bankd.errors import Refusal
 from bankd.wire.client_codec import encode_submit_transfers
+from bankd.wire.entries import wrap_command
 from bankd.wire.methods import Method
 from bankd.wire.peers.origins import encode_origin, origin_of
 from bankd.wire.requests import Write, decode_request
@@ -19,6 +20,8 @@ def as_write(others: SubmitTransfers | SubmitTransactions, versions: Versions) -
 
     It is encoded and decoded again, so the leader applies exactly what the other nodes read from the log.
     """
+    if isinstance(others, SubmitTransfers) and not others:  # No client may send an empty batch, but a log may have one.
+        return Write(Method.SUBMIT_TRANSFERS, others, wrap_command(Method.SUBMIT_TRANSFERS, b""))
     if isinstance(others, SubmitTransactions):
         method, origin = Method.SUBMIT_TRANSACTIONS, encode_origin(others.caller, others.unforced)
         body = transactions_request(others.transactions).SerializeToString()

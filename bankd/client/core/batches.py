@@ -16,6 +16,7 @@ import attrs
 from bankd.client.core.pending import ClientCall, Pending
 from bankd.client.toolkit.tokens import Token
 from bankd.errors import BankError, InvalidArgument, Refusal
+from bankd.wire.frames import FLAG_PIPELINED
 from bankd.wire.methods import Method
 
 BATCHES_AHEAD_MAX: Final = 8  # requests in progress of one call, such as `transfer_many`
@@ -127,7 +128,10 @@ async def send_batches[T](
 
     try:
         for count, batch in enumerate(batches, 1):
-            in_flight.append((batch, sender.submit(batch.call(), next(limits_s))))
+            call = batch.call()
+            if in_flight:  # This batch must not overtake one that the leader holds back to look up old ids.
+                call = call._replace(flags=call.flags | FLAG_PIPELINED)
+            in_flight.append((batch, sender.submit(call, next(limits_s))))
             if count % pace.written_together == 0:
                 sender.flush()
             if len(in_flight) == pace.ahead_max and not await finish_first():

@@ -58,7 +58,7 @@ from bankd.core.ledger.reversals import Reversals
 from bankd.core.ledger.rules import Rules, Verdict
 from bankd.core.ledger.state.blocks import TransferRows
 from bankd.core.ledger.state.currencies import DEFAULT_NUMBER
-from bankd.core.ledger.state.transfers import NO_ACCOUNT, WITH_AVAILABLE, Original, named_rows, places
+from bankd.core.ledger.state.transfers import NO_ACCOUNT, WITH_AVAILABLE, Original, Transfers, named_rows, places
 from bankd.core.ledger.transaction_fast_path import FastPath, NewRows
 from bankd.types import PAYMENT_KINDS, ROW_ID_CONFLICT, LegKind, LogIndex, Reason, TimeNs, TxId
 
@@ -200,7 +200,7 @@ class _Applier:
             of_new = iter(outcomes)
             outcomes = [next(of_new) if is_new else _UNDECIDED for is_new in self._is_new]
         for position, moment in moments.items():
-            outcomes[position] = self._recorded_answer(self._sent[position], self._is_new[position], moment)
+            outcomes[position] = _recorded_answer(self._transfers, self._sent[position], self._is_new[position], moment)
         return outcomes
 
     # Deciding
@@ -409,44 +409,49 @@ class _Applier:
         default_code = self._accounts.currencies.by_number[DEFAULT_NUMBER].code
         return _Moment(len(self._transfers) + self._rows.starts[decided], default_code)
 
-    def _recorded_answer(self, transaction: Transaction, is_new: bool, moment: _Moment) -> TransactionDone:
-        """Build the answer to a retry, or to a new transaction that was refused, from the recorded rows.
 
-        Both take this path, so that a refusal and its retry get equal answers (M3). If a recorded row differs from the
-        request, the answer is an id conflict, whose reason is None. Otherwise it is the refusal of the leg that broke a
-        rule, or a success.
-        """
-        transfers = self._transfers
-        records = list[TransferRecord]()
-        for leg_number, (tx_id, sent) in enumerate(zip(transaction.row_ids, _rows_of(transaction), strict=True)):
-            row = transfers.find_row(tx_id)
-            if row is None or row >= moment.rows:  # This id was still free when the transaction had its turn.
-                continue
-            record = transfers.record_at(row)
-            # If an earlier id was skipped, the transaction's own id is free, but the id of this leg is taken (case 2).
-            if len(records) < leg_number:
-                differs: tuple[str, ...] = ("client_tx_id",)
-            else:
-                differs = differing_fields(
-                    record, sent.leg.source, sent.leg.target, sent.amount, sent.values, moment.default_code
-                )
-            if differs:
-                return TransactionDone(None, record.index, record.time_ns, leg=leg_number, differs=differs)
-            records.append(record)
-        legs = records[-len(transaction.legs) :]
-        index = legs[0].index
-        time_ns = legs[0].time_ns
-        repeated = not is_new
-        beyond = _beyond([leg.optional for leg in legs])
-        for leg_number, leg in enumerate(legs, 1):
-            if leg.reason is not _OK and leg.reason is not Reason.OTHER_LEG_REFUSED:
-                return TransactionDone(
-                    leg.reason, index, time_ns, leg_number, leg.available, leg.missing,
-                    repeated=repeated, exceeded=exceeded_limit(leg.optional), beyond=beyond,
-                )  # fmt: skip
-        has_variable_amount = any(_AMOUNT_FLAGS.intersection(leg.optional) for leg in legs)
-        amounts = [effective_amount(leg.amount, leg.optional) for leg in legs] if has_variable_amount else ()
-        return TransactionDone(_OK, index, time_ns, repeated=repeated, amounts=tuple(amounts), beyond=beyond)
+def answer_repeat(transfers: Transfers, transaction: Transaction, default_code: str) -> TransactionDone:
+    """Return the outcome of a transaction whose id is recorded."""
+    return _recorded_answer(transfers, transaction, False, _Moment(len(transfers), default_code))
+
+
+def _recorded_answer(transfers: Transfers, transaction: Transaction, is_new: bool, moment: _Moment) -> TransactionDone:
+    """Build the answer to a retry, or to a new transaction that was refused, from the recorded rows.
+
+    Both take this path, so that a refusal and its retry get equal answers (M3). If a recorded row differs from the
+    request, the answer is an id conflict, whose reason is None. Otherwise it is the refusal of the leg that broke a
+    rule, or a success.
+    """
+    records = list[TransferRecord]()
+    for leg_number, (tx_id, sent) in enumerate(zip(transaction.row_ids, _rows_of(transaction), strict=True)):
+        row = transfers.find_row(tx_id)
+        if row is None or row >= moment.rows:  # This id was still free when the transaction had its turn.
+            continue
+        record = transfers.record_at(row)
+        # If an earlier id was skipped, the transaction's own id is free, but the id of this leg is taken (case 2).
+        if len(records) < leg_number:
+            differs: tuple[str, ...] = ("client_tx_id",)
+        else:
+            differs = differing_fields(
+                record, sent.leg.source, sent.leg.target, sent.amount, sent.values, moment.default_code
+            )
+        if differs:
+            return TransactionDone(None, record.index, record.time_ns, leg=leg_number, differs=differs)
+        records.append(record)
+    legs = records[-len(transaction.legs) :]
+    index = legs[0].index
+    time_ns = legs[0].time_ns
+    repeated = not is_new
+    beyond = _beyond([leg.optional for leg in legs])
+    for leg_number, leg in enumerate(legs, 1):
+        if leg.reason is not _OK and leg.reason is not Reason.OTHER_LEG_REFUSED:
+            return TransactionDone(
+                leg.reason, index, time_ns, leg_number, leg.available, leg.missing,
+                repeated=repeated, exceeded=exceeded_limit(leg.optional), beyond=beyond,
+            )  # fmt: skip
+    has_variable_amount = any(_AMOUNT_FLAGS.intersection(leg.optional) for leg in legs)
+    amounts = [effective_amount(leg.amount, leg.optional) for leg in legs] if has_variable_amount else ()
+    return TransactionDone(_OK, index, time_ns, repeated=repeated, amounts=tuple(amounts), beyond=beyond)
 
 
 def _beyond(legs: Iterable[Values]) -> tuple[int, ...]:

@@ -44,7 +44,7 @@ from bankd.core.ledger.reversals import Reversals
 from bankd.core.ledger.rules import Rules
 from bankd.core.ledger.state.blocks import TransferRows
 from bankd.core.ledger.state.currencies import DEFAULT_NUMBER
-from bankd.core.ledger.state.transfers import NO_ACCOUNT, WITH_AVAILABLE, Original, missing_accounts
+from bankd.core.ledger.state.transfers import NO_ACCOUNT, WITH_AVAILABLE, Original, Transfers, missing_accounts
 from bankd.core.ledger.validation import malformed_rows, rows_well_formed
 from bankd.types import RECORDED_REASONS, ROW_ID_CONFLICT, ROW_MALFORMED, Reason, TransferStatus
 
@@ -108,8 +108,9 @@ def _decide_well_formed(recorder: Recorder, rows: SubmitTransfers, batches: Sequ
     if is_new is None:  # All ids are new.
         return _decide_new(recorder, rows)
     answers = _decide_new(recorder, rows.select(is_new)).scatter(is_new, fill=_UNDECIDED)
+    default_code = recorder.accounts.currencies.by_number[DEFAULT_NUMBER].code
     for row in compress(range(len(is_new)), map(not_, is_new)):  # the rows that are not new
-        answers.outcomes[row], answers.details[row] = _recorded_answer(recorder, rows.row(row))
+        answers.outcomes[row], answers.details[row] = _recorded_answer(recorder.transfers, rows.row(row), default_code)
     return answers
 
 
@@ -253,13 +254,18 @@ class _SlowPath:
         return Original(self._sources[row], self._targets[row], self._rows.amounts[row])
 
 
-def _recorded_answer(recorder: Recorder, row: TransferFields) -> tuple[int, RowDetail]:
+def answer_repeat(transfers: Transfers, row: TransferFields, default_code: str) -> tuple[int, RowDetail]:
+    """Return the byte and the detail that `TransfersDone` has for a row whose id is recorded."""
+    outcome, detail = _recorded_answer(transfers, row, default_code)
+    return _TO_STATUSES[outcome], detail
+
+
+def _recorded_answer(transfers: Transfers, row: TransferFields, default_code: str) -> tuple[int, RowDetail]:
     """Answer a row whose id is recorded."""
     tx_id, source, target, amount, values = row
-    recorded = recorder.transfers.find_row(tx_id)
+    recorded = transfers.find_row(tx_id)
     assert recorded is not None, f"{row} was taken for a retry, but its id is not recorded"
-    first = recorder.transfers.record_at(recorded)
-    default_code = recorder.accounts.currencies.by_number[DEFAULT_NUMBER].code
+    first = transfers.record_at(recorded)
     if differs := differing_fields(first, source, target, amount, values, default_code):
         return ROW_ID_CONFLICT, RowDetail(first.index, first.time_ns, differs=differs)
     reason = first.reason.beyond_status

@@ -60,7 +60,7 @@ class Lookups:
         supplied = self.supplied
         if supplied is not None and index in supplied.entries and supplied.spilled is spilled:
             return None
-        ids, request_ids = _in_doubt(spilled, commands)
+        ids, request_ids = ids_in_doubt(spilled, commands)
         return self._ask_for(spilled, range(index, index + 1), ids, request_ids)
 
     def _ask_for(
@@ -172,7 +172,7 @@ def with_next_entry(wanted: RowsWanted, commands: Sequence[Command]) -> RowsWant
 
     Files never change, so the prefetched rows stay valid whatever the earlier entries do.
     """
-    ids, request_ids = _in_doubt(wanted.spilled, commands)
+    ids, request_ids = ids_in_doubt(wanted.spilled, commands)
     return RowsWanted(
         wanted.spilled,
         range(wanted.entries.start, wanted.entries.stop + 1),
@@ -181,7 +181,8 @@ def with_next_entry(wanted: RowsWanted, commands: Sequence[Command]) -> RowsWant
     )
 
 
-def _in_doubt(spilled: Spilled, commands: Sequence[Command]) -> tuple[Sequence[str], Sequence[str]]:
+def ids_in_doubt(spilled: Spilled, commands: Sequence[Command]) -> tuple[Sequence[str], Sequence[str]]:
+    """Return the ids of rows, and those of requests, that these commands need and that the files may have."""
     ids, request_ids = _ids_in(commands)
     return spilled.ids.in_doubt(ids), spilled.request_ids.in_doubt(request_ids)
 

@@ -72,7 +72,7 @@ class Openings:
         if validate_create_account(command) is not None:
             trace.append(b"malformed")
             return Malformed()
-        outcome = self._recorded_answer(command, spilled) or self._decide_new(command, index, time_ns)
+        outcome = self.recorded_answer(command, spilled) or self._decide_new(command, index, time_ns)
         self._trace(command, outcome, trace)
         return outcome
 
@@ -128,9 +128,10 @@ class Openings:
             return self._indexes[-1]
         return None if self.first_row else 0
 
-    def _recorded_answer(
+    def recorded_answer(
         self, command: CreateAccount, spilled: Mapping[str, RecordedRequest]
     ) -> AccountCreated | RequestConflict | None:
+        """Return the answer to a request whose id is recorded, or None if the request is new."""
         if command.request_id is None:
             return None
         first = self.find(command.request_id) or spilled.get(command.request_id)

@@ -20,7 +20,8 @@ snapshot must have the state at exactly this index.
 An entry may need spilled rows, for example to tell whether an id was used before. `apply` then sets `wanted`, and
 applies nothing more until the driver has read these rows and called `supply`. `wanted` also prefetches the rows for the
 following entries. Otherwise nearly every large batch of random ids would wait for a read of its own, because in a long
-history the in-memory index cannot rule out all its ids.
+history the in-memory index cannot rule out all its ids. A leader has usually read the rows of its own entries before it
+proposed them (held_writes.py).
 """
 
 from collections import deque
@@ -108,6 +109,7 @@ class Applier:
         self.wanted: RowsWanted | None = None  # the rows from history files that the backlog's first entry waits for
         self._decoded: dict[LogIndex, Batch] = {}  # entries of the backlog that are decoded, but not applied yet
         self._prefetch_from = 0  # prefetching is off for entries before this index
+        self._supplied_until = 0  # The rows that the driver has read last are for the entries before this index.
         self._rows_supplied = 0  # rows from history files that are not charged to the time budget yet
         self.digests = DigestRing(ledger.applied_index, ledger.digest)
         self.applied_term = applied.term
@@ -153,6 +155,7 @@ class Applier:
         """Pass the rows from history files to the ledger, so that the first entry of the backlog can be applied."""
         self.ledger.supply(read)
         self.wanted = None
+        self._supplied_until = read.wanted.entries.stop
         self._rows_supplied = len(read.transfers) + len(read.requests)
 
     def ask_one_by_one(self) -> bool:
@@ -225,7 +228,8 @@ class Applier:
             if is_enough or entry.type is not EntryType.COMMANDS:
                 break
             try:
-                commands = self._writes.proposed_commands(entry.index) or self._decode(entry).commands
+                ours = [call.command for call in self._writes.proposed_calls(entry.index)]
+                commands = ours or self._decode(entry).commands
             except UnknownEntryVersion:  # `apply` raises it when this entry is the first of the backlog
                 break
             wanted = with_next_entry(wanted, commands)
@@ -261,6 +265,8 @@ class Applier:
             del self._decoded[entry.index]
             self._raise_version(batch.version)
             return len(batch.commands)
+        if entry.index >= self._supplied_until and (read := ours.rows_read_ahead(entry.index, self.ledger.spilled)):
+            self.ledger.supply(read)  # Even without rows, this spares the ledger a second test of the ids.
         outcomes = self.ledger.apply(entry.index, ours.time_ns, [call.command for call in ours.calls])
         if isinstance(outcomes, RowsWanted):
             self.wanted = outcomes
@@ -268,8 +274,11 @@ class Applier:
             return 0
         self._writes.last_proposed_ns = ours.proposed_ns
         for call, outcome in zip(ours.calls, outcomes, strict=True):
-            if call.reply_to is not None:
-                replies.append(Reply(call.reply_to, outcome))
+            if call.reply_to is None:
+                continue
+            if (looked_up := call.looked_up) is not None and looked_up.repeats:
+                outcome = self.ledger.with_repeats(looked_up.command, outcome, looked_up.repeats)
+            replies.append(Reply(call.reply_to, outcome))
         return len(outcomes)
 
     def _use_configuration(self, body: bytes) -> None:

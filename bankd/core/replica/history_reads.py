@@ -3,8 +3,8 @@
 Old transfers are in files on disk, and the ledger does no I/O. It returns a request, a `Wanted`, which the replica
 passes to `want`. The replica hands the result of `take` to its driver, and calls `arrived` for each response.
 
-A log entry that needs rows from a file blocks all later entries, so its read starts at once. Reads for clients are
-queued and limited in number, so that they do not delay the read for an entry for long.
+A log entry that needs rows from a file blocks all later entries, so its read starts at once. So does the lookup for
+held writes. Reads for clients are queued and limited in number, so that they do not delay those two for long.
 
 Invariant: the driver never gets a request that is already in flight.
 """
@@ -23,11 +23,11 @@ class HistoryReads:
         self._reading: set[Wanted] = set()
         self._waiting: dict[Wanted, None] = {}  # the queue, as an ordered set
 
-    def want(self, wanted: Wanted, *, for_entry: bool = False) -> None:
-        """Start or queue a read. `for_entry` says that a log entry waits for it, so it skips the queue."""
+    def want(self, wanted: Wanted, *, for_write: bool = False) -> None:
+        """Start or queue a read. `for_write` says that an entry or a held write waits, so the read skips the queue."""
         if wanted in self._reading:
             return
-        if for_entry or len(self._reading) < READING_MAX:
+        if for_write or len(self._reading) < READING_MAX:
             self._waiting.pop(wanted, None)
             self._ask(wanted)
         else:

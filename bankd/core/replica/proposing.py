@@ -19,12 +19,15 @@ from typing import Final
 
 import attrs
 
+from bankd.core.ledger.core import Ledger
+from bankd.core.ledger.spilled import Spilled
 from bankd.core.raft.core import NotLeader, ProposalRefused, Raft
 from bankd.core.raft.messages import EntryType
 from bankd.core.replica import refusals
 from bankd.core.replica.applying import EntryCodec
 from bankd.core.replica.effects import AnswerCall
 from bankd.core.replica.events import WriteCall
+from bankd.core.replica.held_writes import HeldWrites
 from bankd.core.replica.writes import Writes, split_into_entries
 from bankd.types import TimeNs
 
@@ -41,10 +44,11 @@ GATHERED_WRITES_MAX: Final = 16  # More would save little, and leave the followe
 class Proposer:
     """Proposes the writes of a leader."""
 
-    def __init__(self, raft: Raft, codec: EntryCodec, writes: Writes, entry_bytes_max: int) -> None:
+    def __init__(self, raft: Raft, codec: EntryCodec, writes: Writes, held: HeldWrites, entry_bytes_max: int) -> None:
         self._raft = raft
         self._codec = codec
         self._writes = writes
+        self._held = held
         self._entry_bytes_max = entry_bytes_max
         self._last_stamp = TimeNs(0)  # the timestamp of the last entry proposed in this term
         self._proposed_ns = 0  # when the last entry was proposed
@@ -81,22 +85,30 @@ class Proposer:
         """Forget the timestamps of earlier terms: their entries are applied before the next proposal, or lost."""
         self._last_stamp = TimeNs(0)
 
-    def propose_queued(
-        self, time_ns: TimeNs, last_time_ns: TimeNs, now_ns: int, version: int, answer: AnswerCall
-    ) -> None:
+    def propose_queued(self, time_ns: TimeNs, ledger: Ledger, now_ns: int, version: int, answer: AnswerCall) -> None:
         """Propose all queued writes as entries of this cluster version, with the timestamp `time_ns` or later.
 
-        If there are none, propose one entry without commands. `last_time_ns` is the time of the last applied entry, and
-        `now_ns` the monotonic clock.
+        If there are none, propose one entry without commands. Writes with old ids are held back instead, and held ones
+        that are ready go first. `now_ns` is the monotonic clock.
         """
-        queued = self._writes.take_queued()
+        queued, spilled = self._writes.take_queued(), ledger.spilled
+        if spilled is not None and (queued or self._held.has_ready):
+            queued = self._held.pass_on(queued, spilled, answer)
+            if not queued:
+                return
         calls_by_entry = (queued,) if len(queued) <= 1 else split_into_entries(queued, self._entry_bytes_max)
         for calls in calls_by_entry:
-            stamp = TimeNs(max(time_ns, self._last_stamp + 1, last_time_ns + 1))
-            self._propose(calls, stamp, now_ns, version, answer)
+            stamp = TimeNs(max(time_ns, self._last_stamp + 1, ledger.last_time_ns + 1))
+            self._propose(calls, spilled, stamp, now_ns, version, answer)
 
     def _propose(
-        self, calls: Sequence[WriteCall], stamp: TimeNs, now_ns: int, version: int, answer: AnswerCall
+        self,
+        calls: Sequence[WriteCall],
+        spilled: Spilled | None,
+        stamp: TimeNs,
+        now_ns: int,
+        version: int,
+        answer: AnswerCall,
     ) -> None:
         parts = [self._codec.encode_head(stamp, version)]
         is_outdated = False
@@ -117,7 +129,7 @@ class Proposer:
             self._proposed_ns = now_ns
             count = sum([call.calls for call in calls])  # One `WriteCall` may merge several calls of clients.
             self._is_burst = 1 < count <= GATHERED_WRITES_MAX and len(body) <= SMALL_WRITE_BYTES * count
-            self._writes.add_proposed(index, self._raft.term, stamp, now_ns, calls)
+            self._writes.add_proposed(index, self._raft.term, stamp, now_ns, calls, spilled)
 
     def _decode_again(self, calls: Sequence[WriteCall], body: bytes) -> Sequence[WriteCall]:
         """Decode the calls again, because the cluster version was raised while they were queued.

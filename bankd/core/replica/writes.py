@@ -16,7 +16,8 @@ from typing import Final
 
 import attrs
 
-from bankd.core.ledger.commands import Command, CreateAccount, SubmitTransactions
+from bankd.core.ledger.commands import CreateAccount, SubmitTransactions
+from bankd.core.ledger.spilled import RowsRead, RowsWanted, Spilled, SpilledTransfer
 from bankd.core.raft.messages import Entry
 from bankd.core.replica.events import ReplyTo, WriteCall
 from bankd.types import BATCH_LEGS_MAX, LogIndex, Term, TimeNs
@@ -33,6 +34,20 @@ class ProposedEntry:
     proposed_ns: int  # by the monotonic clock
     calls: list[WriteCall]
     waiting: int  # calls without an answer
+    spilled: Spilled | None  # the history files in which the ids of the calls were looked up (held_writes.py)
+
+    def rows_read_ahead(self, index: LogIndex, spilled: Spilled | None) -> RowsRead | None:
+        """Return all that this entry needs of these history files, or None if it may need more than was read."""
+        if spilled is None or spilled is not self.spilled:
+            return None
+        transfers, returned = dict[int, SpilledTransfer](), dict[str, tuple[int, int]]()
+        for call in self.calls:
+            if (looked_up := call.looked_up) is not None:
+                if looked_up.spilled is not spilled:
+                    return None
+                transfers |= looked_up.transfers
+                returned |= looked_up.returned
+        return RowsRead(RowsWanted(spilled, range(index, index + 1), ()), transfers, returned, {})
 
 
 class Writes:
@@ -60,9 +75,15 @@ class Writes:
         return calls
 
     def add_proposed(
-        self, index: LogIndex, term: Term, time_ns: TimeNs, now_ns: int, calls: Sequence[WriteCall]
+        self,
+        index: LogIndex,
+        term: Term,
+        time_ns: TimeNs,
+        now_ns: int,
+        calls: Sequence[WriteCall],
+        spilled: Spilled | None,
     ) -> None:
-        self._proposed[index] = ProposedEntry(term, time_ns, now_ns, list(calls), len(calls))
+        self._proposed[index] = ProposedEntry(term, time_ns, now_ns, list(calls), len(calls), spilled)
         self.count += len(calls)
 
     def take_proposed(self, index: LogIndex, term: Term) -> ProposedEntry | None:
@@ -75,10 +96,15 @@ class Writes:
         self.count -= entry.waiting
         return entry
 
-    def proposed_commands(self, index: LogIndex) -> list[Command] | None:
-        """Return the commands of a committed entry, if this node proposed it."""
+    def proposed_calls(self, index: LogIndex) -> Sequence[WriteCall]:
+        """Return the calls in an entry that is not applied yet, or none if this node has not proposed it."""
         entry = self._proposed.get(index)
-        return None if entry is None else [call.command for call in entry.calls]
+        return () if entry is None else entry.calls
+
+    def count_rows_kept(self) -> int:
+        """Return how many rows of history files were read ahead for the proposed writes."""
+        calls = [call for entry in self._proposed.values() for call in entry.calls]
+        return sum([len(call.looked_up.transfers) for call in calls if call.looked_up is not None])
 
     def put_back(self, index: LogIndex, entry: ProposedEntry) -> None:
         """Undo `take_proposed`, because the entry cannot be applied yet."""

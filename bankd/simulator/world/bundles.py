@@ -55,7 +55,8 @@ def _join(
             else:
                 call.answer(call_result)
 
-    return ClientCall(Method(method), body, max(call.timeout_ns for call in calls), answer, origin=calls[0].origin)
+    timeout_ns = max(call.timeout_ns for call in calls)
+    return ClientCall(Method(method), body, timeout_ns, answer, origin=calls[0].origin, is_bundle=True)
 
 
 def _outcomes(method: int, body: bytes, done: Result) -> Results:

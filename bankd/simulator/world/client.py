@@ -138,6 +138,7 @@ class Client:
             partial(self._return_answer, attempt_id),
             origin=origin_of(request),
             is_joinable=self._attempts == 1 and _is_joinable(request, is_grpc=self.number % 2 == 1),
+            is_pipelined=self.number % 3 == 2,
         )
         if not self._is_lost():
             context.queue.after(self._delay_ns(), self._send_call, self._target, call)

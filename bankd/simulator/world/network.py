@@ -51,6 +51,8 @@ class ClientCall:
     forwarded: bool = False
     origin: bytes = b""  # This is the encoded Origin that the node adds when it has checked the caller's rights.
     is_joinable: bool = False  # The node may join this request with others (`bundles`).
+    is_bundle: bool = False  # A node has joined it.
+    is_pipelined: bool = False  # It must not overtake earlier writes. All clients count as one connection.
 
 
 class Endpoint(Protocol):

@@ -217,7 +217,8 @@ class Process:
             case Refusal():
                 call.answer(request)
             case Write():
-                self._take(WriteCall(reply_to, request.command, request.raw, deadline_ns, versions.now))
+                write = WriteCall(reply_to, request.command, request.raw, deadline_ns, versions.now)
+                self._take(attrs.evolve(write, is_pipelined=call.is_pipelined, is_bundle=call.is_bundle))
             case Read():
                 self._take(ReadCall(reply_to, request.query, request.mode, deadline_ns))
             case _:

@@ -69,7 +69,7 @@ from bankd.types import LogIndex, TimeNs
 from bankd.values.copies import evolve
 
 BLOCKS_STEP: Final = 8  # the blocks that one step reads
-IDS_STEP: Final = 256  # the ids that one step looks up in the id index
+IDS_STEP: Final = 64  # the ids that one step looks up in the id index; on a cold disk, a write may wait for each
 STORED_BYTES_MAX: Final = 256 << 10  # the limit for the undecoded blocks in one answer
 # The blocks that one step of a page reads, so that most pages need only one step. A scan is long and keeps other reads
 # waiting, so it reads only BLOCKS_STEP.

@@ -5,6 +5,7 @@ from unittest.mock import patch
 import pytest
 import trio
 
+from bankd.core.replica.events import HistoryRead
 from bankd.errors import BankError, DiskFailed, IdConflict
 from bankd.server.node.replica_driver import snapshots, stalls
 from bankd.server.node.replica_driver.view import node_status
@@ -255,7 +256,8 @@ async def test_a_leader_that_cannot_read_what_an_entry_needs_lets_another_node_l
 
 
 @pytest.mark.faults
-async def test_a_leader_whose_read_for_an_entry_hangs_lets_another_node_lead(cluster, client, monkeypatch):
+@pytest.mark.parametrize("is_logged", [False, True], ids=["before the log", "for its entry"])
+async def test_a_leader_whose_read_for_a_write_hangs_lets_another_node_lead(cluster, client, monkeypatch, is_logged):
     await open_two(client)
     await pay(client, 40)
     await wait_spilled(cluster, 4 * FILE_ROWS)
@@ -263,11 +265,16 @@ async def test_a_leader_whose_read_for_an_entry_hangs_lets_another_node_lead(clu
     node, hung = cluster.node(leader), []
     jobs = node._inline_reads._jobs
     read_later = HistoryJobs.read_later
-    monkeypatch.setattr(
-        HistoryJobs,
-        "read_later",
-        lambda self, wanted: hung.append(wanted) if self is jobs else read_later(self, wanted),
-    )
+
+    def hang(self, wanted):
+        if self is not jobs:
+            read_later(self, wanted)
+        elif is_logged and wanted is node.replica.awaited_lookup:
+            node.loop.post(HistoryRead(wanted, None))  # After a failed lookup, the write is logged as it is.
+        else:
+            hung.append(wanted)
+
+    monkeypatch.setattr(HistoryJobs, "read_later", hang)
     again = await client.bank.try_transfer("a", "b", 1, tx_id="t0", timeout_s=20)
     assert (again.ok, cluster.node(leader).replica.leads) == (True, False)
     assert "has not finished a read" in node_status(node).shortages[0].text
@@ -277,6 +284,7 @@ async def test_a_leader_whose_read_for_an_entry_hangs_lets_another_node_lead(clu
     monkeypatch.undo()
     for wanted in hung:
         jobs.read_later(wanted)
+    await cluster.wait_until(lambda: node.replica.awaited_lookup is None)
     await cluster.wait_until(lambda: node.replica.ledger.applied_index == node.replica.raft.commit_index)
     assert not node_status(node).shortages
 
@@ -310,7 +318,8 @@ async def test_a_follower_that_cannot_read_what_an_entry_needs_sends_its_readers
     node, file = cluster.node(follower), cluster.hosts[follower].disk._names[files_of(cluster, follower)[0]]
     with patch.object(HistoryJobs, "check_later"), patch.object(history_repair, "REPAIR_S", 60):
         file.flip(800)
-        await client.bank.try_transfer("a", "b", 1, tx_id="t0")
+        # Most repeats stay out of the log. This one does not, because the default currency may still become EUR.
+        await client.bank.try_transfer("a", "b", 1, tx_id="t0", currency="EUR")
         await pay(client, 1, first=40)
         await cluster.wait_until(lambda: node.replica.is_stuck)
         assert node.stalls.last_reachable_index == node.replica.ledger.applied_index

@@ -8,7 +8,7 @@ Each node checks itself, and learns the leader's progress by gossip. The leader 
 acknowledgements may be lost.
 
 A node also stands still if it stores the log, but an entry waits for a read of a history file that fails, or that
-makes no progress.
+makes no progress. A leader whose lookup of old ids makes no progress gives way to another node, too.
 """
 
 import logging
@@ -34,6 +34,9 @@ FALLS_BEHIND: Final = Shortage("log", f"has not stored writes that were committe
 READ_HANGS: Final = Shortage(
     "history", f"applies no writes: its disk has not finished a read for {STALL_S} s", refuses_writes=True
 )
+LOOKUP_HANGS: Final = Shortage(
+    "history", f"cannot look up old ids: its disk has not finished a read for {STALL_S} s", refuses_writes=True
+)
 
 
 class Stalls:
@@ -48,6 +51,7 @@ class Stalls:
         # Each sample is (term, commit index). The first is the oldest, and was taken about STALL_S ago.
         self._samples = deque([(Term(0), LogIndex(0))] * count, maxlen=count)
         self._awaited = deque[RowsWanted | None]([None] * count, maxlen=count)  # `awaited_rows` at each sample
+        self._lookups = self._awaited.copy()  # `awaited_lookup` at each sample
         self._row_steps = deque([0] * count, maxlen=count)
         self._next_sample_s = float("-inf")
         self._logged: Shortage | None = None  # the stall that was logged last; None while there is none
@@ -62,6 +66,7 @@ class Stalls:
         self._next_sample_s = now_s + SAMPLE_INTERVAL_S
         self._samples.append((self._raft.term, max(self._raft.commit_index, self.leader_applied_index)))
         self._awaited.append(self._replica.awaited_rows)
+        self._lookups.append(self._replica.awaited_lookup)
         self._row_steps.append(row_steps)
         if (stall := self.own or self.hung_read) is self._logged:
             return
@@ -84,23 +89,26 @@ class Stalls:
 
     @property
     def hung_read(self) -> Shortage | None:
-        """READ_HANGS if the next entry has waited for a read since the oldest sample, and no step has ended since.
+        """The stall if the next entry or a held write has waited for one read since the oldest sample, or None.
 
-        A read of thousands of old ids may take much longer on a sound disk, and does so on every node.
+        It is no stall if a step has ended since, because a read of thousands of old ids may take long on a sound disk.
         """
-        awaited = self._awaited[0]
-        is_waiting = awaited is not None and awaited is self._replica.awaited_rows
-        return READ_HANGS if is_waiting and self._row_steps[0] == self._row_steps[-1] else None
+        if self._row_steps[0] != self._row_steps[-1]:
+            return None
+        awaited, lookup = self._awaited[0], self._lookups[0]
+        if awaited is not None and awaited is self._replica.awaited_rows:
+            return READ_HANGS
+        return LOOKUP_HANGS if lookup is not None and lookup is self._replica.awaited_lookup else None
 
     @property
     def cannot_apply(self) -> bool:
-        """Whether a read that the next entry needs hangs, or has failed."""
+        """Whether a read that a write needs hangs, or has failed. Another node should then lead."""
         return self.hung_read is not None or self._replica.is_stuck
 
     @property
     def last_reachable_index(self) -> LogIndex | None:
         """The last entry that this node can apply while its disk hangs or fails, or None if the disk works."""
-        if self.cannot_apply:
+        if self.hung_read is READ_HANGS or self._replica.is_stuck:
             return self._replica.ledger.applied_index
         return self._raft.commit_index if self.disk_hangs else None
 

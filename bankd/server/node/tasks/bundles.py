@@ -7,7 +7,8 @@ caller's limits.
 
 If that admission refuses the bundle, nothing is counted or logged, and each call is submitted individually. So a call
 that is malformed, forbidden or over a limit gets its own refusal, counter and audit line, and the others get their
-outcomes.
+outcomes. The leader also refuses a bundle that would wait for the lookup of old ids (core/replica/held_writes.py), so
+that only the calls with those ids wait.
 """
 
 from collections.abc import Sequence
@@ -27,7 +28,7 @@ from bankd.server.node.replica_driver.node import Node
 from bankd.server.node.tasks.session import IncomingCall, Session
 from bankd.wire.bundles import Item, join_items, read_item, transaction_answers, transfer_answers, write_answers
 from bankd.wire.client_codec import decode_submit_transfers
-from bankd.wire.frames import RESPONSE, Frame
+from bankd.wire.frames import FLAG_BUNDLE, RESPONSE, Frame
 from bankd.wire.methods import WRITES, Method
 from bankd.wire.refusal_codec import decode_refusal
 from bankd.wire.requests import Request, Write
@@ -109,7 +110,7 @@ class _Bundle:
         joined_method, body = join_items(method, self.items)
         call_id = 0  # unused, because each call is answered under its own id
         latest_deadline_ms = max([call.deadline_ms for call in self.calls])
-        joined = IncomingCall(joined_method, call_id, body, latest_deadline_ms)
+        joined = IncomingCall(joined_method, call_id, body, latest_deadline_ms, flags=FLAG_BUNDLE)
         # `is_counted` keeps the session from charging the rate limit for one call. All calls are charged below.
         refusal = Session(node, replies, rights=get_rights).admit(joined, self.arrived_s, is_counted=True)
         if refusal is not None:
