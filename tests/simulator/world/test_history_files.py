@@ -2,13 +2,17 @@
 and the same everywhere.
 """
 
+from collections import Counter
 from collections.abc import Callable
 
 import attrs
 import pytest
 
+from bankd.core.ledger import repeats
+from bankd.core.ledger.commands import Leg, SubmitTransfers, Transaction
 from bankd.core.ledger.queries import GetTransfer, ListTransfers
 from bankd.core.ledger.spilled import HistoryFile, PageWanted, RowsWanted
+from bankd.core.replica import held_writes
 from bankd.errors import MustRefill
 from bankd.simulator.world.checkers import Checkers, Violation
 from bankd.simulator.world.cluster import Cluster
@@ -22,11 +26,13 @@ from bankd.simulator.world.plans.plan import (
     Operation,
     Plan,
     RaiseVersion,
+    Request,
     Rot,
+    Submit,
     Upgrade,
 )
 from bankd.storage.files.file_names import HISTORY_SUFFIX
-from bankd.types import TxId
+from bankd.types import LegKind, TxId
 from tests.simulator.world.clusters import MS, N1, N2, N3, NODES, A, B, S, plan
 
 ALL = frozenset(NODES)
@@ -76,13 +82,73 @@ def ledgers(cluster):
     return [node.process.replica.ledger for node in cluster.nodes.values() if node.process is not None]
 
 
+def nodes_that_read_rows(checkers: Watched) -> set[str]:
+    return {node for node, wanted in checkers.wanted if isinstance(wanted, RowsWanted)}
+
+
 @pytest.mark.slow
-def test_repeated_transfers_are_found_in_files_on_every_node() -> None:
+def test_only_the_leader_reads_repeats_from_its_files() -> None:  # K68
     cluster, checkers = run(with_files())
-    assert {node for node, wanted in checkers.wanted if isinstance(wanted, RowsWanted)} == ALL
+    assert nodes_that_read_rows(checkers) == {name for name, node in cluster.nodes.items() if node.leads}
     files = {ledger.spilled.files for ledger in ledgers(cluster)}
     assert len(files) == 1
     assert len(files.pop()) >= 5
+
+
+def with_old_writes(*faults: Fault) -> Plan:
+    """Six clients send old writes of each kind again, some together with new payments and with refunds."""
+    legs = [Leg(LegKind.TRANSFER, A, B, 1)] * 2
+    old = Transaction(TxId("old"), legs), Transaction(TxId("hold"), [Leg(LegKind.HOLD, A, B, 1)])
+
+    def request(number: int) -> Request:
+        new_id, old_id = TxId(f"new{number}"), TxId(f"t{number % 20}")
+        refund = Transaction(new_id, [Leg(LegKind.TRANSFER, B, A, 1, {"reverses": old_id})])
+        return [
+            Move((old_id, new_id, TxId("t1")), (A,) * 3, (B,) * 3, (1, 1, 2)),
+            Move((old_id,), (A,), (B,), (1,)),
+            Submit(old),
+            Submit((old[0], refund, old[1]), "shop"),
+            Open(A, 1_000, TxId(A)),
+        ][number % 5]
+
+    begins = with_files(*faults)
+    again = [Operation(6 * S + number // 6 * 200 * MS, 2 + number % 6, request(number)) for number in range(90)]
+    operations = (*begins.operations, Operation(2 * S, 2, Submit(old)), *again)
+    return attrs.evolve(begins, clients=8, operations=operations)
+
+
+@pytest.mark.slow
+def test_the_originals_of_refunds_are_found_in_files_on_every_node() -> None:
+    assert nodes_that_read_rows(run(with_old_writes())[1]) == ALL
+
+
+@pytest.mark.seeds
+@pytest.mark.parametrize("node", NODES)
+def test_old_writes_get_their_first_answers_while_a_node_crashes(node) -> None:  # K68
+    run(with_old_writes(Crash(7 * S, S, node, power=True)))
+
+
+class ForgetfulCounter[T](Counter[T]):
+    """Says that no connection has a held write."""
+
+    def __getitem__(self, key):
+        return 0
+
+
+@pytest.mark.seeds
+@pytest.mark.parametrize(
+    ("owner", "name", "mistake", "words"),
+    [
+        (held_writes, "without_repeats", lambda *_: SubmitTransfers((), (), (), ()), "logs"),
+        (repeats, "with_transfers", lambda logged, *_: logged, "answers command"),
+        (held_writes, "Counter", ForgetfulCounter, "pipelined"),
+    ],
+    ids=["new payments left out", "repeats not answered", "overtakes"],
+)
+def test_the_checkers_find_a_wrong_lookup(monkeypatch, owner, name, mistake, words) -> None:  # K68
+    monkeypatch.setattr(owner, name, mistake)
+    with pytest.raises(Violation, match=words):
+        run(with_old_writes())
 
 
 @pytest.mark.seeds

@@ -4,8 +4,9 @@
 time that it has verified against its peers' clocks. The ids refer to docs/reference/guarantees.md and
 docs/reference/rules.md.
 
-The checker finds out from the bytes of an entry which calls the leader put into it: a header of fixed size is followed
-by the requests of waiting calls, in the order of their arrival. It then checks these rules:
+The leader says which calls it has put into an entry, and the checker compares that with the entry's bytes: a header of
+fixed size is followed by the requests of waiting calls, in the order of their arrival. It then checks these rules:
+- A request may lack only payments whose ids are recorded (`repeats`), and a pipelined write overtakes no other (K68).
 - The outcome of a write must be the one that the reference bank computed for this place in the log.
 - A logged write may be answered with its outcome or as unknown, but not as failed.
 - The answer to a read names a log index, and must equal the reference bank's answer at that index.
@@ -21,7 +22,7 @@ K1, K2, K23 to K33: a call with transactions is refused as invalid only if one o
 What the clients received is verified by the history checkers at the end of the run (`bankd/simulator/history`).
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 import attrs
@@ -29,12 +30,22 @@ import attrs
 from bankd.core.ledger.commands import AccountCreated, TransactionsDone, TransfersDone
 from bankd.core.ledger.queries import SumsFound, TransfersPage
 from bankd.core.raft.messages import Entry
+from bankd.core.replica.core import Replica
 from bankd.core.replica.effects import ReadDone, Reply, Result
-from bankd.core.replica.events import ChangeCall, DigestCall, ReadCall, TransferLeadershipCall, UpgradeCall, WriteCall
+from bankd.core.replica.events import (
+    ChangeCall,
+    DigestCall,
+    ReadCall,
+    ReplyTo,
+    TransferLeadershipCall,
+    UpgradeCall,
+    WriteCall,
+)
 from bankd.errors import Code, Refusal
 from bankd.simulator.reference.bank import is_same_outcome
 from bankd.simulator.reference.reads import BankAt
 from bankd.simulator.reference.validity import broken_rule
+from bankd.simulator.world.checkers import repeats
 from bankd.simulator.world.checkers.consensus.commits import Commits
 from bankd.simulator.world.checkers.consensus.elections import Elections
 from bankd.simulator.world.checkers.records import ClusterRecord, NodeRecord, Violation
@@ -43,10 +54,10 @@ from bankd.simulator.world.checkers.state.states import States
 from bankd.simulator.world.checkers.times import ReadTimes
 from bankd.simulator.world.checkers.waiting_calls import WaitingCall, WaitingCalls
 from bankd.simulator.world.clocks import MS
-from bankd.simulator.world.plans.plan import Plan, Request, Submit
+from bankd.simulator.world.plans.plan import NEW_VERSION, Plan, Request, Submit
 from bankd.status import ClusterVersion, DigestReport, LeadershipMoved, MembershipReport
 from bankd.types import AGE_UNKNOWN_MS, AtLeast, Bounded, Linearizable, LogIndex, NodeId, TimeNs
-from bankd.wire.entries import encode_batch_head
+from bankd.wire.entries import decode_batch, encode_batch_head
 
 HEAD_BYTES: Final = len(encode_batch_head(TimeNs(0)))
 
@@ -74,26 +85,40 @@ class Answers:
         elif isinstance(result, TransactionsDone):
             self.known_index = max(self.known_index, *(outcome.index for outcome in result.outcomes))
 
-    def proposed(self, node: NodeRecord, entries: Sequence[Entry]) -> None:
+    def proposed(self, node: NodeRecord, entries: Sequence[Entry], replica: Replica) -> None:
         """A leader proposed these entries. Find the calls in them."""
         for entry in entries:
-            self._find_calls(node, entry)
+            self._find_calls(node, entry, {call.reply_to: call.raw for call in replica.proposed_calls(entry.index)})
 
-    def _find_calls(self, node: NodeRecord, entry: Entry) -> None:
-        """Match an entry's bytes with the node's waiting writes, and record where each write is in the log."""
+    def _find_calls(self, node: NodeRecord, entry: Entry, claimed: Mapping[ReplyTo, bytes]) -> None:
+        """Match an entry's bytes with the node's waiting writes, and record where each write is in the log.
+
+        `claimed` has the bytes that the leader says it has logged for each call. The entry alone cannot tell, because
+        all writes that have only repeats are logged as the same empty batch.
+        """
         unlogged = self._calls.of[node.name].unlogged
         body = entry.body
         offset = HEAD_BYTES
         calls_found = 0
+        has_skipped = False
         for reply_to, waiting in list(unlogged.items()):
             if offset == len(body):
                 break
-            raw = waiting.call.raw if isinstance(waiting.call, WriteCall) else b""
-            if body.startswith(raw, offset):
-                del unlogged[reply_to]
-                waiting.index, waiting.term, waiting.place = entry.index, entry.term, calls_found
-                offset += len(raw)
-                calls_found += 1
+            call, raw = waiting.call, claimed.get(reply_to)
+            assert isinstance(call, WriteCall), f"{call} waits for the log"
+            if raw is None or not body.startswith(raw, offset):
+                has_skipped = True
+                continue
+            if call.is_pipelined and has_skipped:
+                raise node.violation("K68", f"puts a pipelined write into entry {entry.index} before an earlier write")
+            if raw != call.raw:
+                [waiting.logged] = decode_batch(body[:HEAD_BYTES] + raw, NEW_VERSION).commands
+                if not repeats.lacks_only_repeats(self._bank, call.command, waiting.logged):
+                    raise node.violation("M3", f"logs {call.command} as {waiting.logged} in entry {entry.index}")
+            del unlogged[reply_to]
+            waiting.index, waiting.term, waiting.place = entry.index, entry.term, calls_found
+            offset += len(raw)
+            calls_found += 1
         if offset != len(body):
             text = f"proposes entry {entry.index} with {len(body) - offset} bytes that no waiting call brought"
             raise node.violation("M3", text)
@@ -121,8 +146,8 @@ class Answers:
                 return None
             case _, Refusal():
                 return None
-            case WriteCall(), _:
-                return self._check_outcome(node, waiting, result)
+            case WriteCall() as write, _:
+                return self._check_outcome(node, waiting, write, result)
             case ReadCall() as call, ReadDone():
                 return self._check_read(node, waiting, call, result, clock_ns)
             case DigestCall(), DigestReport():
@@ -144,13 +169,15 @@ class Answers:
             case call, _:
                 return "M3", f"answers {type(call).__name__} with {result}"
 
-    def _check_outcome(self, node: NodeRecord, waiting: WaitingCall, result: Result) -> Wrong:
+    def _check_outcome(self, node: NodeRecord, waiting: WaitingCall, call: WriteCall, result: Result) -> Wrong:
         index = waiting.index
         if not index:
             return "S1", f"answers a write that it put into no entry: {result}"
         if index > node.applied_index or not self._cluster.committed_log.has(index, waiting.term):
             return "S1", f"answers a write whose entry {index}@{waiting.term} is not applied: {result}"
         expected = self._bank.outcomes[index][waiting.place]
+        if waiting.logged is not None:
+            expected = repeats.whole_outcome(self._bank, call.command, waiting.logged, expected)
         if not is_same_outcome(result, expected):
             return "M3", f"answers command {waiting.place} of entry {index} with {result}, and it is {expected}"
         return None

@@ -215,7 +215,7 @@ class Checkers:
                 self._versions.proposed(node, proposed)
                 self._expiries.proposed(node, proposed)
                 self._times.proposed(node, proposed)
-                self._answers.proposed(node, proposed)
+                self._answers.proposed(node, proposed, self._replicas[node.name])
         self._elections.check_votes(node, persists)
         return base
 

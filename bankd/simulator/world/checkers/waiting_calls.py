@@ -14,6 +14,7 @@ from typing import Final
 
 import attrs
 
+from bankd.core.ledger.commands import Command
 from bankd.core.replica.core import Replica
 from bankd.core.replica.effects import Reply
 from bankd.core.replica.events import (
@@ -59,6 +60,7 @@ class WaitingCall:
     index: LogIndex = LogIndex(0)  # of its entry; 0 if it is in no log yet
     term: Term = Term(0)
     place: int = 0  # its position among the commands of its entry
+    logged: Command | None = None  # what its entry has of it, if the leader has left repeats out
 
 
 @attrs.define(eq=False)
