@@ -175,7 +175,7 @@ def _describe_commands(body: bytes) -> tuple[str, Json]:
     if callers:
         fields["callers"] = callers
     idle = "no commands (an idle leader lets holds expire)" if batch.version >= HOLDS_SINCE else "no commands"
-    return ", ".join(parts) or idle, fields
+    return ", ".join(parts) or ("only repeats of old ids" if batch.commands else idle), fields
 
 
 def _callers(command: Command) -> Sequence[str]:

@@ -16,6 +16,7 @@ from bankd.core.raft.messages import Entry, EntryType
 from bankd.core.versions import HOLDS_SINCE
 from bankd.errors import Exit
 from bankd.recovery.force_new_cluster import check_survivor, create_cluster
+from bankd.recovery.rows import _describe_commands
 from bankd.recovery.verify import examine
 from bankd.storage.files.disk import OsDisk
 from bankd.storage.replica import files
@@ -245,3 +246,8 @@ def test_the_check_keeps_only_the_holds_that_are_open():
     for entries, rows in rows_in_memory(state):
         check.add(entries, rows)
     assert sorted(check._open) == ["deposit", "last", "stay", "yen"]
+
+
+def test_inspect_does_not_take_an_empty_batch_for_an_entry_that_lets_holds_expire():  # K68
+    body = encode_batch_head(1, HOLDS_SINCE) + wrap_command(Method.SUBMIT_TRANSFERS, b"")
+    assert _describe_commands(body)[0] == "only repeats of old ids"
