@@ -10,7 +10,7 @@ from bankd.server.node.replica_driver import snapshots
 from bankd.storage.replica import history_jobs
 from bankd.storage.replica.history_reads import read_history
 from bankd.storage.replica.jobs import long_pause
-from bankd.wire.client_codec import decode_transfer
+from bankd.wire.client_codec import decode_transfer, encode_submit_transfers
 from bankd.wire.methods import Method
 from tests.faults.in_process.harness.client import client_of
 from tests.faults.in_process.steps import wait_spilled
@@ -122,3 +122,20 @@ async def test_a_new_payment_does_not_wait_for_the_old_ones_in_its_bundle(world,
         with trio.fail_after(PAUSE_S_MAX):
             await answers_to(world, [new])
         assert {decode_transfer(answer).details[0].repeated for answer in await answers_to(world, old)} == {True}
+
+
+@pytest.mark.parametrize("at_leader", [True, False], ids=["at the leader", "through a follower"])
+@with_small_files
+async def test_all_writes_of_a_client_that_marks_none_keep_their_order(world, monkeypatch, at_leader):
+    await world.start()
+    leader = await world.wait_leader()
+    async with client_at(world, leader) as bank:
+        await make_old(world, bank, JOBS["one call"], monkeypatch)
+        await bank.create_account("clearing")
+        caller = await world.dial(leader if at_leader else world.followers()[0])
+        pay_in = encode_submit_transfers(["old 0", "in"], ["cards"] * 2, ["shop", "clearing"], [1, 5])
+        pay_out = encode_submit_transfers(["out"], ["clearing"], ["shop"], [5])
+        for body in (pay_in, pay_out):
+            await caller.send(Method.SUBMIT_TRANSFERS, body)
+        await caller.receive(), await caller.receive()
+        assert (await bank.get_transfer_status("out")).ok
