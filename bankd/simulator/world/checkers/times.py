@@ -23,7 +23,7 @@ from bankd.core.replica.events import Event, Received
 from bankd.simulator.world.checkers.log_records import is_quorum
 from bankd.simulator.world.checkers.records import ClusterRecord, NodeRecord
 from bankd.simulator.world.clocks import Clock, S
-from bankd.simulator.world.plans.plan import ClockJump, Fault, Plan
+from bankd.simulator.world.plans.plan import ClockJump, Fault, Plan, Wipe
 from bankd.simulator.world.random import PPM
 from bankd.types import NodeId
 from bankd.wire.entries import time_of_batch
@@ -102,12 +102,18 @@ class Times:
         so the bound then ignores all forward jumps (`_slowest`).
         """
         wall_times = self._steady_wall_times()
-        running = {peer.name for peer in self._cluster.running}
+        running = {peer.name for peer in self._cluster.running if not self._is_refused(peer.name, node)}
         running_times = {name: wall_times[name] for name in wall_times if name in running}
         agreeing = _agreeing_quorum(node, running_times, self._agree_ns)
         if agreeing:
             return min(agreeing.values()) - self._near_ns
         return min(clock.wall_ns(self._cluster.now_ns) for clock in self._slowest.values()) - self._near_ns
+
+    def _is_refused(self, name: NodeId, leader: NodeRecord) -> bool:
+        """Whether this node was emptied, and the leader has not heard it lately. Its peers refuse it then (D09)."""
+        asked_ns = self._heard_ns[leader.name].get(name)
+        is_heard = name == leader.name or (asked_ns is not None and asked_ns >= self._monotonic_ns(leader) - HEARD_NS)
+        return not is_heard and self._cluster.is_tampered(name, Wipe)
 
     def _is_checked(self, node: NodeRecord, entry: Entry) -> bool:
         """Whether the entry comes after the leader's newest configuration."""
