@@ -223,8 +223,8 @@ class HistoryOperations(Client, Protocol):
         A new change arrives within about a tenth of a second. A slow reader falls behind, but loses nothing and delays
         no other client.
 
-        All watches of a client share one connection, which carries no other calls. They do not count towards
-        `max_in_flight`.
+        All watches of a client share one connection, which carries no other calls. The main thread of a blocking client
+        has a second one. Watches do not count towards `max_in_flight`.
 
         A watch has no gaps and no repeats, even across lost connections and new leaders. If a restore has gone back to
         before `after`, the watch logs one warning to "bankd.client", and continues. A lost payment that is sent again

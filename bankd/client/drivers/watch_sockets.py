@@ -6,6 +6,9 @@ is not in a call takes no part, so a slow or abandoned watch delays no other.
 
 An exception such as KeyboardInterrupt can stop the thread that has the turn between any two steps. The next thread then
 replaces the sockets, and sends all waiting calls again. That is safe because the calls of watches are reads.
+
+A signal handler can stop the main thread for any length of time, even to wait for another thread's watch. So the main
+thread has a connection of its own.
 """
 
 import threading  # Its names are looked up late, because gevent may replace them after this import.
@@ -157,26 +160,26 @@ class WatchSockets:
         self._options = options
         self._lock = threading.RLock()  # reentrant, because the garbage collector may end a watch at any moment
         self._watches: set[object] = set()
-        self._shared: SharedSockets | None = None
+        self._shared: dict[bool, SharedSockets] = {}  # The key says whether they are the main thread's.
 
     def join(self, watch: object) -> SharedSockets:
         """Return the sockets for a call of this watch. They stay open at least until it leaves."""
+        is_main = threading.current_thread() is threading.main_thread()
         with self._lock:
             self._watches.add(watch)
-            if self._shared is None:
+            if is_main not in self._shared:
                 new = SharedSockets(self._options.for_watches())
-                self._shared = self._shared or new
-                if self._shared is not new:  # The watch of a signal handler has come first.
+                if self._shared.setdefault(is_main, new) is not new:  # The watch of a signal handler has come first.
                     new.close()
-            return self._shared
+            return self._shared[is_main]
 
     def leave(self, watch: object) -> None:
         with self._lock:
             self._watches.discard(watch)
-            if not self._watches and self._shared is not None:
-                shared, self._shared = self._shared, None
+            while not self._watches and self._shared:
+                _, shared = self._shared.popitem()
                 shared.close()
 
     def forget_inherited(self) -> None:
-        if self._shared is not None:
-            self._shared.forget_inherited()
+        for shared in self._shared.values():
+            shared.forget_inherited()

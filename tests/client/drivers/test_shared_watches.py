@@ -1,5 +1,7 @@
 """The watches of a client share one connection, and none of them depends on another."""
 
+import signal
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing, closing, suppress
 from functools import partial
@@ -76,7 +78,7 @@ def test_threads_share_a_connection_that_ends_with_their_last_watch(server):
 
     with SyncBankClient(server.address, max_in_flight=2) as client, ThreadPoolExecutor(WATCHES) as threads:
         abandoned = client.watch_pages()
-        next(abandoned)
+        threads.submit(next, abandoned).result(GIVE_UP_S)
         watches = [threads.submit(watch, 1 + number % 3) for number in range(WATCHES)]
         wait_until("all wait", lambda: polls(server) == WATCHES)
         assert server.connections == 1
@@ -143,8 +145,27 @@ def test_other_watches_go_on_after_an_interrupt_at_any_moment(server, client):
                 if not was_interrupted:
                     break
             again = other_thread.submit(list, client.watch(after=0, duration_s=0))
-            assert len(again.result(GIVE_UP_S)) == 2, moment
+            assert len(again.result(GIVE_UP_S)) == len(list(client.watch(after=0, duration_s=0))) == 2, moment
     assert moment > 20
+
+
+def test_signal_handler_may_wait_for_the_watch_of_another_thread(server, client):
+    def shut_down(*_):
+        counts.append(len(other_thread.submit(list, client.watch(after=0, duration_s=0)).result(GIVE_UP_S)))
+        pay(server, 1)
+
+    def send_signal():
+        wait_until("the main thread waits", lambda: polls(server))
+        signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+
+    counts = []
+    previous = signal.signal(signal.SIGUSR1, shut_down)
+    try:
+        with closing(client.watch("b", after=2)) as changes, ThreadPoolExecutor(1) as other_thread:
+            other_thread.submit(send_signal)
+            assert (next_amount(changes), counts) == (1, [2])
+    finally:
+        signal.signal(signal.SIGUSR1, previous)
 
 
 @pytest.mark.seeds
