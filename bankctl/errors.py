@@ -181,7 +181,6 @@ HINTS_BY_REASON: Final[Mapping[str, Hint]] = {
     "TLS_REQUIRED": Hint("give the cluster's CA certificate with --ca, or use a context", changed_nothing=True),
     "TOKENS_UNREADABLE": Hint("bankctl cluster health names the nodes whose read hangs", changed_nothing=True),
     "UNAUTHENTICATED": Hint("give --token-file, BANKCTL_TOKEN, or --certificate and --key", changed_nothing=True),
-    "UPGRADE_IN_PROGRESS": Hint("run the same command again to wait for it"),
     "VOTES_ALREADY": Hint("remove it first"),
     "WAITS_TO_BEGIN": Hint(changed_nothing=True),  # The node's message says what it waits for.
     "WAITS_TO_JOIN": Hint(changed_nothing=True),

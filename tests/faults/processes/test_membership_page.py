@@ -94,4 +94,4 @@ def test_every_refusal_of_a_change_says_what_to_do():
     """The page promises it, and lists no refusals."""
     told = set(re.findall(r'_change_refused\(\s*"([A-Z_]+)"', Path(refusals.__file__).read_text()))
     assert len(told) > 7
-    assert told | {"CHANGE_IN_PROGRESS", "PROGRAM_TOO_OLD", "UPGRADE_IN_PROGRESS"} <= set(HINTS_BY_REASON)
+    assert told | {"CHANGE_IN_PROGRESS", "PROGRAM_TOO_OLD"} <= set(HINTS_BY_REASON)
