@@ -17,7 +17,7 @@ from bankd.server.process.memory import Memory
 
 log = logging.getLogger("bankd.node.serve")
 
-# A node with this much memory goes on with rows of the largest size (`python -m bench.scale.memory`).
+# A node with this much memory goes on with rows of the largest size (tests/faults/processes/test_memory.py).
 LARGEST_ROWS_MEMORY_BYTES: Final = 1 << 30
 SNAPSHOT_EVERY_SHARE: Final = 16  # A snapshot is due at the latest after writes of the memory divided by this.
 

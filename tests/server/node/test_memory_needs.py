@@ -6,7 +6,7 @@ import pytest
 
 from bankd.base.config import load_config
 from bankd.server.node.memory_needs import adapt_to_memory
-from bankd.server.process.memory import read_memory
+from bankd.server.process.memory import Memory
 
 
 def adapt(tmp_path, memory, storage="", warns=True):
@@ -15,7 +15,7 @@ def adapt(tmp_path, memory, storage="", warns=True):
         f'[listen]\naddress = "127.0.0.1:7001"\n[limits]\nmemory = "{memory}"\n[storage]\n{storage}'
     )
     config = load_config(tmp_path / "n1.toml", environ={}).config
-    return adapt_to_memory(config, read_memory(config.limits.memory_bytes), warns=warns)
+    return adapt_to_memory(config, Memory(0, config.limits.memory_bytes), warns=warns)
 
 
 @pytest.mark.parametrize(
