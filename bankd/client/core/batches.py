@@ -129,7 +129,7 @@ async def send_batches[T](
     try:
         for count, batch in enumerate(batches, 1):
             call = batch.call()
-            if in_flight:  # This batch must not overtake one that the leader holds back to look up old ids.
+            if count > 1:  # This batch must not overtake one that the leader holds back to look up old ids.
                 call = call._replace(flags=call.flags | FLAG_PIPELINED)
             in_flight.append((batch, sender.submit(call, next(limits_s))))
             if count % pace.written_together == 0:

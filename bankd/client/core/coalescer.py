@@ -1,9 +1,10 @@
 """Send the single transfers and transactions of many callers together.
 
 The first transfer is sent immediately. While GATHERED_IN_PROGRESS_MAX such requests are in progress, further transfers
-wait, and then travel in one request. So the busier the callers are, the larger the batches become. This needs no timer,
-and a single caller never waits. It is Nagle's algorithm (RFC 896), one layer up. If the cluster or its quorum is far
+wait, and then travel in one request. So the busier the callers are, the larger the batches become. A single caller
+never waits. It is Nagle's algorithm (RFC 896), one layer up. If the cluster or its quorum is far
 away, waiting would cost a long round trip, so more requests may be in progress (core/distance.py).
+Nor do transfers wait for more than WAIT_S_MAX, because the leader may hold the earlier requests back for their old ids.
 
 Callers that get their responses together tend to send their next transfers together, in a *burst*. Two rules split a
 burst into two requests of similar size. Take a burst of 100 callers:
@@ -22,6 +23,7 @@ So after a refusal that the rows might not get alone, they are sent again separa
 from collections import deque
 from collections.abc import Sequence
 from functools import partial
+from math import inf
 from typing import Any, Final, cast
 
 from bankd.client.core.batches import AnyRow, JoinedRows
@@ -33,6 +35,7 @@ from bankd.wire.frames import HEADER_BYTES, SMALL_FRAME_BYTES_MAX
 
 GATHERED_IN_PROGRESS_MAX: Final = 2  # one travels while the cluster works on another
 GATHERED_ROWS_MAX: Final = 1024
+WAIT_S_MAX: Final = 0.25  # after the last request has left, however many are in progress
 BURST_CALLERS_MIN: Final = 32  # Smaller bursts are not halved, since a second log entry costs more than their rows.
 # How long one fast response marks the cluster as near. This is long, because a client cannot tell whether slower
 # responses are due to distance or to load.
@@ -48,6 +51,8 @@ class Coalescer:
     def __init__(self) -> None:
         self.rows: list[AnyRow] = []
         self.burst_callers = 0  # the recent number of concurrent callers, or 0 if below BURST_CALLERS_MIN
+        self.overdue_at = inf  # when the next request may leave in any case
+        self._is_overdue = False
         self._in_flight: deque[int] = deque()  # the row count of each request
         self._previous_callers = 0  # the number of callers when the last request ended
         self._distance = Distance(NEAR_FOR_S, ROUND_TRIPS_KEPT)
@@ -56,18 +61,28 @@ class Coalescer:
     @property
     def ready(self) -> bool:
         """Whether `take` may be called now."""
-        if not self._in_flight:
+        if not self._in_flight or self._is_overdue:
             return bool(self.rows)
         has_room = len(self._in_flight) < self._distance.in_flight_max(GATHERED_IN_PROGRESS_MAX)
         return has_room and len(self.rows) > self.burst_callers // 4
+
+    @property
+    def is_held_up(self) -> bool:
+        """Whether a new row may have to wait for a request in progress."""
+        return bool(self._in_flight)
 
     @property
     def has_half_of_burst(self) -> bool:
         """Whether half of a burst is queued and may be sent, so that `take` should not wait for further callers."""
         return 0 < self.burst_callers <= 2 * len(self.rows) and self.ready
 
-    def take(self) -> tuple[Request | None, list[tuple[AnyRow, Refusal]]]:
+    def note_time(self, now: float) -> None:
+        if now >= self.overdue_at:
+            self.overdue_at, self._is_overdue = inf, True
+
+    def take(self, now: float) -> tuple[Request | None, list[tuple[AnyRow, Refusal]]]:
         """Return the next request, and the invalid rows that were left out of it, each with its refusal."""
+        self.overdue_at, self._is_overdue = now + WAIT_S_MAX, False
         if len(self.rows) == 1 and (call := self.rows[0].single_call()) is not None:
             rows, self.rows = self.rows, []
             return self._request(call, rows), []

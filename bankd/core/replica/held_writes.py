@@ -11,12 +11,13 @@ of old ids on a cold disk, that takes tens of seconds. So a write with ids in do
 
 Later writes overtake a held one. The exception is a *pipelined* write, which its client has sent behind other requests
 of the same job: it is held until the earlier writes of its connection are proposed. Otherwise a job that is run again
-could spend money before an earlier request has paid it in.
+could spend money before an earlier request has paid it in. For the same reason a held write outlasts its deadline, like
+one in the log: its caller hears that the outcome is unknown, and goes on with the job.
 
 An entry whose rows were not all read ahead asks for them when it is applied, as on a follower. That happens after a
 failed lookup, and if a new history file appears in the meantime.
 
-Invariant: a held write is in no log, so it can be refused as UNAVAILABLE.
+Invariant: a held write is in no log, so it can be dropped, and refused as UNAVAILABLE.
 Invariant: at most one lookup is in flight.
 
 See docs/reference/rules.md for K68.
@@ -36,13 +37,14 @@ from bankd.core.ledger.repeats import ids_by_payment, without_repeats
 from bankd.core.ledger.spilled import RowsRead, RowsWanted, Spilled
 from bankd.core.replica import refusals
 from bankd.core.replica.effects import AnswerCall
-from bankd.core.replica.events import LookedUp, WriteCall
+from bankd.core.replica.events import LookedUp, ReplyTo, WriteCall
 from bankd.core.replica.writes import Writes
 from bankd.core.versions import Versions
 from bankd.errors import Refusal
 
 # A lookup has this many ids of the oldest write, and as many of others. An id takes a read of the index and one of its
-# row. So at 4 ms a read, a caller with one id in doubt waits at most half a second: for two lookups.
+# row. So at 4 ms a read, a caller with one id in doubt waits for two lookups, or half a second. A lookup is longer only
+# for a transaction with many legs, which is not split.
 SHARE_IDS: Final = 16
 BUNDLE_IDS_MAX: Final = 4  # So few ids in doubt are probably false positives, and not worth splitting a bundle.
 HELD_BYTES_MAX: Final = 64 * 1024 * 1024  # enough for all the largest requests that one job has in flight
@@ -122,8 +124,8 @@ class HeldWrites:
     def start_lookup(self, spilled: Spilled | None) -> RowsWanted | None:
         """Return the next ids to look up, or None if there are none, or a lookup is in flight.
 
-        The oldest write always gets a share, so that it ends. The other share goes to the connections with the fewest
-        payments left, so that a single retry does not wait for a long job.
+        The oldest write always gets a share, so that it ends. The other share goes first to writes that are not
+        pipelined, and to the connections with the fewest payments left, so that a single retry does not wait for a job.
         """
         if self.lookup is not None or spilled is None:
             return None
@@ -135,7 +137,8 @@ class HeldWrites:
             left[held.call.sender] += len(held.pending)
         self._asked = {}
         self._add_share(waiting)
-        self._add_share(sorted(waiting, key=lambda held: (left[held.call.sender], len(held.pending))))
+        waiting.sort(key=lambda held: (held.call.is_pipelined, left[held.call.sender], len(held.pending)))
+        self._add_share(waiting)
         ids, request_ids = dict[str, None](), dict[str, None]()  # ordered sets
         for held, count in self._asked.items():
             for place in range(count):
@@ -202,16 +205,17 @@ class HeldWrites:
         self.has_ready = self._senders.total() < len(self._held)
 
     def take_all(self) -> list[WriteCall]:
-        """Remove and return all held writes. The caller must answer each."""
-        return self._take_out(self._held)
+        """Remove and return all held writes. The caller must answer each that has a `reply_to`."""
+        calls = [held.call for held in self._held]
+        self._held, self._asked, self.has_ready = [], {}, False
+        self._senders.clear()
+        return calls
 
-    def expire(self, now_ns: int) -> list[WriteCall]:
-        """Remove and return the writes whose deadline has passed."""
-        return self._take_out([held for held in self._held if held.call.deadline_ns <= now_ns])
-
-    def _take_out(self, writes: Sequence[_Held]) -> list[WriteCall]:
-        if taken := set(writes):
-            self._held = [held for held in self._held if held not in taken]
-            self._asked = {held: count for held, count in self._asked.items() if held not in taken}
-            self._find_ready()
-        return [held.call for held in writes]
+    def expire(self, now_ns: int) -> list[ReplyTo]:
+        """Return where to answer the writes whose deadline has passed. These writes stay held, without a `reply_to`."""
+        expired = []
+        for held in self._held:
+            if held.call.deadline_ns <= now_ns and held.call.reply_to is not None:
+                expired.append(held.call.reply_to)
+                held.call = attrs.evolve(held.call, reply_to=None)
+        return expired

@@ -60,12 +60,6 @@ def standby() -> Refusal:
     return Refusal(Code.UNAVAILABLE, "BACKUP_BEHIND", message, retryable=True)
 
 
-def lookup_took_too_long(leader_id: NodeId | None) -> Refusal:
-    """For writes that were held back, and so entered no log."""
-    message = "the deadline passed while the leader looked up old ids on its disk; this call wrote nothing"
-    return _retryable(Code.UNAVAILABLE, "TOOK_TOO_LONG", message, leader_id)
-
-
 def bundle_has_old_ids() -> Refusal:
     """Make a node send each call of a bundle alone, as it does after any refusal that is not retryable."""
     return Refusal(Code.FAILED_PRECONDITION, "BUNDLE_HAS_OLD_IDS", "send these calls one by one; nothing was written")

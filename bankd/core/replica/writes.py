@@ -83,8 +83,9 @@ class Writes:
         calls: Sequence[WriteCall],
         spilled: Spilled | None,
     ) -> None:
-        self._proposed[index] = ProposedEntry(term, time_ns, now_ns, list(calls), len(calls), spilled)
-        self.count += len(calls)
+        waiting = sum([call.reply_to is not None for call in calls])
+        self._proposed[index] = ProposedEntry(term, time_ns, now_ns, list(calls), waiting, spilled)
+        self.count += waiting
 
     def take_proposed(self, index: LogIndex, term: Term) -> ProposedEntry | None:
         """Remove and return the calls of the entry that is being applied, if this node proposed it."""

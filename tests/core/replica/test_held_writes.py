@@ -24,7 +24,7 @@ from tests.core.replica.group import N1, N2, N3, refusal, transfer, write_call
 from tests.core.replica.spilled_group import SPILLED, applied, with_history
 
 OLD = [f"t{number}" for number in range(SPILLED)]
-EURO = Leg(LegKind.CURRENCY, values={"currency": "EUR", "exponent": 2, "is_default": 1})
+EURO = Leg(LegKind.CURRENCY, values={"currency": "EUR", "exponent": 2, "is_default": True})
 
 
 @pytest.fixture
@@ -179,14 +179,14 @@ def test_a_write_whose_id_moves_into_a_file_while_it_is_held_is_still_a_repeat(g
     assert [detail.repeated for detail in group.answers["third"].details.values()] == [True, True]
 
 
-def test_a_pipelined_write_is_a_repeat_even_if_it_alone_is_left_after_new_files(group):  # M3
+def test_a_pipelined_write_is_a_repeat_behind_a_late_write_even_after_new_files(group):  # M3
     send(group, "first", batch("t0"), deadline_ns=5)
     send(group, "second", batch("t8"), is_pipelined=True)
     fill_and_spill(group)
     group.now_ns = 5
     group.pass_ticks(N1, SWEEP_TICKS)
     bring_all(group)
-    assert refusal(group, "first").reason == "TOOK_TOO_LONG"
+    assert refusal(group, "first").reason == "OUTCOME_UNKNOWN"
     assert group.answers["second"].details[0].repeated
 
 
@@ -202,13 +202,14 @@ def test_a_conflict_is_found_in_a_leg_that_leaves_the_memory_during_the_lookup(g
     assert (outcome.leg, outcome.differs) == (SPILLED, ("amount",))
 
 
-def test_nothing_more_is_read_for_a_write_after_its_deadline(group):  # K11
-    before = applied(group)
-    send(group, "job", batch("new", *OLD), deadline_ns=5)
+def test_a_write_keeps_its_place_after_its_deadline(group):  # K68
+    send(group, "pay in", concatenate([batch(*OLD), transfer("in", "a", "b", 50)]), deadline_ns=5)
     group.now_ns = 5
     group.pass_ticks(N1, SWEEP_TICKS)
-    group.bring()
-    assert (refusal(group, "job").reason, group.wanted, applied(group)) == ("TOOK_TOO_LONG", [], before)
+    send(group, "pay out", transfer("out", "b", "a", 150), is_pipelined=True)
+    bring_all(group)
+    assert refusal(group, "pay in").reason == "OUTCOME_UNKNOWN"
+    assert group.answers["pay out"].outcomes == bytes([TransferStatus.COMMITTED_OK])
 
 
 @pytest.mark.parametrize(

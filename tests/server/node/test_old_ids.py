@@ -1,11 +1,14 @@
 """One caller resends old payments while all disks are cold. That caller waits, and the others go on (K68)."""
 
+from functools import partial
+
 import pytest
 import trio
 
 from bankd import NO_FLOOR, AccountRequest, TransactionRequest, TransferRequest
 from bankd.client import RetryPolicy, legs
 from bankd.core.ledger.spilled import RowsWanted
+from bankd.errors import OutcomeUnknown
 from bankd.server.node.replica_driver import snapshots
 from bankd.storage.replica import history_jobs
 from bankd.storage.replica.history_reads import read_history
@@ -139,3 +142,84 @@ async def test_all_writes_of_a_client_that_marks_none_keep_their_order(world, mo
             await caller.send(Method.SUBMIT_TRANSFERS, body)
         await caller.receive(), await caller.receive()
         assert (await bank.get_transfer_status("out")).ok
+
+
+PAY_IN = TransferRequest("cards", "clearing", 5, tx_id="in")
+PAY_OUT = TransferRequest("clearing", "shop", 5, tx_id="out")
+
+
+def new_payments(count):
+    return [TransferRequest("cards", "shop", 1, tx_id=f"new {number}") for number in range(count)]
+
+
+async def start_with_old_transfers(world, monkeypatch):
+    await world.start()
+    leader = await world.wait_leader()
+    async with client_at(world, leader) as bank:
+        await make_old(world, bank, JOBS["one call"], monkeypatch)
+        await bank.create_account("clearing")
+    return leader
+
+
+@with_small_files
+async def test_a_job_keeps_its_order_when_its_first_batches_time_out(world, monkeypatch):
+    async with client_at(world, await start_with_old_transfers(world, monkeypatch)) as bank:
+        rows = [*TRANSFERS, PAY_IN, *new_payments(7 * (OLD + 1)), PAY_OUT]
+        first_run = await bank.transfer_many(rows, batch_size=OLD + 1, timeout_s=3)
+        assert isinstance(first_run[OLD].error, OutcomeUnknown)
+        assert all(await bank.transfer_many(rows, batch_size=OLD + 1, timeout_s=60))
+
+
+@with_small_files
+async def test_a_job_keeps_its_order_when_its_client_finds_a_new_leader(world, monkeypatch):
+    leader = await start_with_old_transfers(world, monkeypatch)
+    async with client_of(world, world.hosts[leader]) as bank:
+        await bank.transfer("cards", "shop", 1)
+        await world.node(leader).transfer_leadership(3)
+        await trio.sleep(1)
+        assert await world.wait_leader() != leader
+        rows = [*TRANSFERS[1:], PAY_IN, *new_payments(48), PAY_OUT]
+        assert all(await bank.transfer_many(rows, batch_size=16, timeout_s=30))
+
+
+@with_small_files
+async def test_a_write_keeps_its_order_if_it_arrives_together_with_an_old_id_of_another_client(world, monkeypatch):
+    leader = await start_with_old_transfers(world, monkeypatch)
+    payer, resender = await world.dial(leader), await world.dial(leader)
+    async with trio.open_nursery() as nursery:
+        for caller, tx_id, target, amount in ((payer, "in", "clearing", 5), (resender, "old 0", "shop", 1)):
+            body = encode_submit_transfers([tx_id], ["cards"], [target], [amount])
+            nursery.start_soon(caller.send, Method.SUBMIT_TRANSFERS, body)
+    await trio.sleep(0.001)
+    await payer.send(Method.SUBMIT_TRANSFERS, encode_submit_transfers(["out"], ["clearing"], ["shop"], [5]))
+    await payer.receive(), await payer.receive()
+    async with client_at(world, leader) as bank:
+        assert (await bank.get_transfer_status("out")).ok
+
+
+@with_small_files
+async def test_a_task_does_not_wait_for_the_old_ids_of_other_tasks_of_its_client(world, monkeypatch):
+    leader = await start_with_old_transfers(world, monkeypatch)
+    async with client_at(world, leader) as bank, trio.open_nursery() as nursery:
+        for row in TRANSFERS:
+            nursery.start_soon(partial(bank.transfer, "cards", "shop", 1, tx_id=row.tx_id, timeout_s=30))
+            await trio.sleep(0.0001)
+        await trio.sleep(1)
+        for _ in range(3):
+            with trio.fail_after(PAUSE_S_MAX):
+                await bank.transfer("cards", "shop", 1)
+        assert nursery.child_tasks
+
+
+@with_small_files
+async def test_one_old_id_does_not_wait_for_a_job_that_comes_through_the_same_follower(world, monkeypatch):
+    await world.start()
+    await world.wait_leader()
+    follower = world.followers()[0]
+    async with client_at(world, follower) as bank, client_at(world, follower) as till:
+        await make_old(world, bank, JOBS["accounts"], monkeypatch)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(JOBS["accounts"], bank)
+            await trio.sleep(0.1)
+            with trio.fail_after(OLD * READ_S / 2):
+                assert (await till.create_accounts(ACCOUNTS[-1:], timeout_s=30))[0].repeated
