@@ -180,8 +180,9 @@ async def test_client_that_has_replaced_a_watcher_gets_time_to_start_but_not_to_
         starting, following = await connect(), await connect()
         await starting.send_all(GREETING)
         assert await starting.receive_some(), "the following one waits in the backlog"
+        assert await following.receive_some() == b"", "and then finds no room"
         made.together(partial(made._check, list(made._connections.items())))
-        await call_and_wait(client, following, 1, is_watch=False)
+        await call_and_wait(client, await connect(), 1, is_watch=False)
 
 
 async def test_one_host_leaves_room_for_the_connections_of_others(client):
