@@ -223,3 +223,19 @@ async def test_one_old_id_does_not_wait_for_a_job_that_comes_through_the_same_fo
             await trio.sleep(0.1)
             with trio.fail_after(OLD * READ_S / 2):
                 assert (await till.create_accounts(ACCOUNTS[-1:], timeout_s=30))[0].repeated
+
+
+@pytest.mark.parametrize("kill_after_s", [0.5, 1.1, 2.3, 3.7])
+@with_small_files
+async def test_a_job_keeps_its_order_when_the_leader_dies(world, monkeypatch, kill_after_s):
+    async def kill_leader():
+        await trio.sleep(kill_after_s)
+        await world.crash(leader)
+
+    leader = await start_with_old_transfers(world, monkeypatch)
+    payouts = [TransferRequest("clearing", "shop", 1, tx_id=f"out {number}") for number in range(7 * OLD)]
+    rows = [*TRANSFERS[1:], TransferRequest("cards", "clearing", len(payouts), tx_id="in"), *payouts]
+    async with client_of(world, world.hosts[leader]) as bank, trio.open_nursery() as nursery:
+        await bank.get_balance("shop")
+        nursery.start_soon(kill_leader)
+        assert all(await bank.transfer_many(rows, batch_size=OLD, timeout_s=60))
