@@ -48,6 +48,9 @@ from bankd.errors import Refusal
 SHARE_IDS: Final = 16
 BUNDLE_IDS_MAX: Final = 4  # So few ids in doubt are probably false positives, and not worth splitting a bundle.
 HELD_BYTES_MAX: Final = 64 * 1024 * 1024  # enough for all the largest requests that one job has in flight
+# Writes that are past their deadline have these limits of their own. At either, their senders get no more writes held.
+LATE_WRITES_MAX: Final = 1024
+LATE_BYTES_MAX: Final = HELD_BYTES_MAX
 PAYMENT_BYTES: Final = 512  # the memory for a payment in doubt and its outcome, in addition to the request's bytes
 ROWS_KEPT_MAX: Final = 16_384  # rows that are read ahead for entries; two full batches of refunds
 BEFORE_LOG: Final = range(-1, 0)  # `RowsWanted.entries` of a lookup, whose writes have no entry yet
@@ -82,10 +85,16 @@ class HeldWrites:
         self._senders = Counter[object]()  # how many writes of each connection are held, and not ready
         self._asked: dict[_Held, int] = {}  # how many pending payments of each write `lookup` covers
         self.lookup: RowsWanted | None = None  # what the driver is reading
+        self._late: list[_Held] = []  # the held writes that were answered at their deadline
         self.has_ready = False  # whether `pass_on` would return a held write
 
     def __len__(self) -> int:
         return len(self._held)
+
+    @property
+    def waiting(self) -> int:
+        """How many held writes have no answer yet."""
+        return len(self._held) - len(self._late)
 
     def pass_on(self, calls: list[WriteCall], spilled: Spilled, answer: AnswerCall) -> list[WriteCall]:
         """Hold those of the new `calls` that must wait. Return the writes to propose now, the ready ones first."""
@@ -93,6 +102,7 @@ class HeldWrites:
         if self.has_ready:
             passed = [held.call for held in self._held if held.is_ready]
             self._held, self.has_ready = [held for held in self._held if not held.is_ready], False
+            self._late = [held for held in self._late if not held.is_ready]
         in_doubt = set(chain(*ids_in_doubt(spilled, [call.command for call in calls])))
         if not (in_doubt or self._held):
             return passed + calls
@@ -102,14 +112,20 @@ class HeldWrites:
             if not pending and not (call.is_pipelined and self._senders[call.sender]):
                 passed.append(call)
                 continue
-            held_bytes = held_bytes or sum([held.size_bytes for held in self._held])
+            held_bytes = held_bytes or sum([held.size_bytes for held in self._held if held.call.reply_to is not None])
             if call.is_bundle and (len(pending) > BUNDLE_IDS_MAX or len(self._held) >= SHARE_IDS):
                 answer(call.reply_to, refusals.bundle_has_old_ids())  # Its other callers must not wait.
-            elif held_bytes > HELD_BYTES_MAX:
+            elif held_bytes > HELD_BYTES_MAX or self._has_too_many_late(call.sender):
                 answer(call.reply_to, refusals.overloaded())
             else:
                 held_bytes += self._hold(call, spilled, pending).size_bytes
         return passed
+
+    def _has_too_many_late(self, sender: object) -> bool:
+        """Whether late writes keep this sender's next one from being held. At twice a limit, that is true of all."""
+        late_bytes = sum([held.size_bytes for held in self._late])
+        use = max(len(self._late) / LATE_WRITES_MAX, late_bytes / LATE_BYTES_MAX)
+        return use >= 2 or (use >= 1 and any(held.call.sender == sender for held in self._late))
 
     def _hold(self, call: WriteCall, spilled: Spilled, pending: Sequence[tuple[int, Sequence[str]]]) -> _Held:
         # Even a write without ids in doubt must remember the files, because its ids may move into newer ones while it
@@ -207,7 +223,7 @@ class HeldWrites:
     def take_all(self) -> list[WriteCall]:
         """Remove and return all held writes. The caller must answer each that has a `reply_to`."""
         calls = [held.call for held in self._held]
-        self._held, self._asked, self.has_ready = [], {}, False
+        self._held, self._late, self._asked, self.has_ready = [], [], {}, False
         self._senders.clear()
         return calls
 
@@ -218,4 +234,5 @@ class HeldWrites:
             if held.call.deadline_ns <= now_ns and held.call.reply_to is not None:
                 expired.append(held.call.reply_to)
                 held.call = attrs.evolve(held.call, reply_to=None)
+                self._late.append(held)
         return expired

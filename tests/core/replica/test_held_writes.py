@@ -202,6 +202,23 @@ def test_a_conflict_is_found_in_a_leg_that_leaves_the_memory_during_the_lookup(g
     assert (outcome.leg, outcome.differs) == (SPILLED, ("amount",))
 
 
+def test_late_writes_keep_only_their_own_sender_out(group, monkeypatch):  # B1
+    monkeypatch.setattr(held_writes, "LATE_WRITES_MAX", 3)
+    monkeypatch.setattr(group.replicas[N1], "_waiting_calls_max", 3)
+    for number in range(3):
+        send(group, f"try {number}", batch(*OLD), sender="job", deadline_ns=5)
+    group.now_ns = 5
+    group.pass_ticks(N1, SWEEP_TICKS)
+    send(group, "try 3", batch(*OLD), sender="job")
+    send(group, "other", batch("t0", "new"), sender="till")
+    bring_all(group)
+    assert refusal(group, "try 3").reason == "OVERLOADED"
+    assert group.answers["other"].details[0].repeated
+    send(group, "try 4", batch(*OLD), sender="job")
+    bring_all(group)
+    assert group.answers["try 4"].details[0].repeated
+
+
 def test_a_write_keeps_its_place_after_its_deadline(group):  # K68
     send(group, "pay in", concatenate([batch(*OLD), transfer("in", "a", "b", 50)]), deadline_ns=5)
     group.now_ns = 5
