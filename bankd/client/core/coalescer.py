@@ -4,7 +4,7 @@ The first transfer is sent immediately. While GATHERED_IN_PROGRESS_MAX such requ
 wait, and then travel in one request. So the busier the callers are, the larger the batches become. A single caller
 never waits. It is Nagle's algorithm (RFC 896), one layer up. If the cluster or its quorum is far
 away, waiting would cost a long round trip, so more requests may be in progress (core/distance.py).
-Nor do transfers wait for more than WAIT_S_MAX, because the leader may hold the earlier requests back for their old ids.
+One more request may also leave after each WAIT_S_MAX, because the leader may hold the earlier ones back for old ids.
 
 Callers that get their responses together tend to send their next transfers together, in a *burst*. Two rules split a
 burst into two requests of similar size. Take a burst of 100 callers:

@@ -47,7 +47,7 @@ class Driver(WatchDriver, Protocol):
     def for_watch(self) -> AbstractAsyncContextManager[WatchDriver]:
         """Return the driver for one watch.
 
-        All watches of a client share one connection, which ends with the last of them. It carries no other calls, so
+        The watches of a client share a connection, which ends with the last of them. It carries no other calls, so
         that no payment waits behind pages of changes.
         """
 

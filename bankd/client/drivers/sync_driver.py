@@ -7,7 +7,7 @@ The waiting methods are coroutines like those of the async driver, so that both 
 
 `SyncDriver` has one `Pool` for each process. The pool gives each calling thread a `Sockets` object (sockets.py), which
 has its own connection and lock. While a bulk call runs the application's iterator, it *lends* its `Sockets` to any call
-that the iterator makes. The watches of all threads share one more connection (watch_sockets.py).
+that the iterator makes. Watches have shared connections of their own (watch_sockets.py).
 """
 
 import threading  # Its names are looked up late, because gevent may replace them after this import.

@@ -180,6 +180,9 @@ async def test_a_job_keeps_its_order_when_its_client_finds_a_new_leader(world, m
         assert await world.wait_leader() != leader
         rows = [*TRANSFERS[1:], PAY_IN, *new_payments(48), PAY_OUT]
         assert all(await bank.transfer_many(rows, batch_size=16, timeout_s=30))
+        for _ in range(2):
+            await bank.transfer_many(rows[-4:], batch_size=2)
+        assert bank._driver._core.current_address == world.hosts[await world.wait_leader()].config.listen.address
 
 
 @with_small_files
