@@ -27,6 +27,7 @@ import attrs
 from bankd.base.config import Config
 from bankd.base.system.file_errors import explain
 from bankd.base.system.os_process import user_id
+from bankd.base.terminal.failures import SystemRefused
 from bankd.client.drivers.clocks import real_monotonic, time_of_day_ns
 from bankd.embedded import forks
 from bankd.embedded.environment import lacks_bank
@@ -380,7 +381,7 @@ class SharedNode(ManagedNode):
         """Begin to host the known bank. Raises Unavailable if this process cannot, so the call waits for another."""
         try:
             return self._start_hosting(bank.identity, known=bank)
-        except (RuntimeError, CannotEmbed) as error:  # No thread can be started, or uWSGI would hang.
+        except (RuntimeError, SystemRefused, CannotEmbed) as error:  # No thread can be started, or uWSGI would hang.
             self._host = _NoHost(_retryable(NO_HOST, f"this process cannot take over {self._folder}: {error}"))
             raise Unavailable(self._host.timeout_refusal) from error
 

@@ -227,7 +227,7 @@ def test_process_that_can_start_no_thread_says_so_and_takes_over_later(folder, m
         host.close()
         with monkeypatch.context() as patch:
             patch.setattr(threading.Thread, "start", start)
-            with time_runs_out(), pytest.raises(Unavailable, match=r"cannot take over .*new thread"):
+            with time_runs_out(), pytest.raises(Unavailable, match=r"cannot take over .*no further thread"):
                 guest.transfer("ann", "bob", 1)
         assert balances(guest) == {"ann": 100, "bob": 0}
 
