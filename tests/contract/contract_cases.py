@@ -572,5 +572,6 @@ ELSEWHERE = {
     "K65": "tests/client/spending/test_figures.py",
     "K66": "tests/embedded/test_backup_wait.py",
     "K67": "tests/client/test_missing_currency.py",
+    "K68": "tests/server/node/test_old_ids.py",
     "K40": "tests/server/gateway/test_holds.py, and tests/core",
 }

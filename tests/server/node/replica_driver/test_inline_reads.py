@@ -155,6 +155,9 @@ def test_files_stay_open_only_up_to_a_limit_and_until_they_are_deleted_or_the_ba
         bank.get_transfer_status(f"u{first // 2}")
     assert 0 < len(open_files_in(tmp_path / "hist")) <= cached_reads.OPEN_FILES_MAX + 3  # A thread may be at work.
     wait_until("no merged index is open", lambda: not any("deleted" in path for path in open_files_in(tmp_path)))
+    wait_until(
+        "no index is being written", lambda: not any(".tmp" in path for path in open_files_in(tmp_path / "hist"))
+    )
     bank.close()
     assert open_files_in(tmp_path) == []
 
