@@ -1,6 +1,7 @@
 """A real node stays within its memory limit, whatever the size of its rows, and starts again under that limit."""
 
 import string
+import time
 from pathlib import Path
 from random import Random
 
@@ -48,11 +49,16 @@ def largest(random):
     return TransferRequest("cards", "shop", 1, tx_id=tx_id, memo=memo, reference=reference, labels=labels)
 
 
-def pay(cluster, make_row, count):
-    random = Random(0)
+def start(cluster):
+    cluster.start()
     with cluster.client(timeout_s=GIVE_UP_S) as client:
         client.create_account("cards", floor=NO_FLOOR)
         client.create_account("shop")
+    return cluster.nodes[N1]
+
+
+def pay(cluster, make_row, count, random):
+    with cluster.client(timeout_s=GIVE_UP_S) as client:
         for _ in range(count // BATCH):
             assert all(client.transfer_many([make_row(random) for _ in range(BATCH)]))
 
@@ -67,12 +73,15 @@ def restart(cluster):
 
 def test_a_start_needs_no_memory_for_a_whole_segment_of_the_log(tmp_path):  # K13
     with limited(tmp_path, 160 * MIB) as cluster:
-        cluster.start()
-        pay(cluster, cart, 3 * BATCH)
-        node = cluster.nodes[N1]
-        assert max(file.stat().st_size for file in tmp_path.glob("**/*.wal")) == 64 * MIB
+        node = start(cluster)
+        random, paid = Random(0), 0
+        # The log gets short segments until a whole one is preallocated.
+        while max(file.stat().st_size for file in tmp_path.glob("**/*.wal")) < 64 * MIB:
+            pay(cluster, cart, BATCH, random)
+            paid += BATCH
+            time.sleep(0.5)
         running = resident_bytes(node, "VmRSS")
-        assert restart(cluster) == 3 * BATCH
+        assert restart(cluster) == paid
         assert resident_bytes(node, "VmHWM") < running + 20 * MIB
 
 
@@ -82,9 +91,8 @@ def test_a_start_needs_no_memory_for_a_whole_segment_of_the_log(tmp_path):  # K1
 def test_a_node_takes_large_rows_beyond_two_history_files_within_its_limit(tmp_path, make_row, memory_bytes):  # B1
     count = (2 * FILE_ROWS // BATCH + 20) * BATCH
     with limited(tmp_path, memory_bytes) as cluster:
-        cluster.start()
-        node = cluster.nodes[N1]
-        pay(cluster, make_row, count)
+        node = start(cluster)
+        pay(cluster, make_row, count, Random(0))
         assert resident_bytes(node, "VmHWM") < memory_bytes
         assert "memory_space enough=False" not in whole_log(node)
         assert restart(cluster) == count
