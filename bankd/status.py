@@ -95,7 +95,7 @@ class SecurityStatus:
 class Shortage:
     """What a node is running out of."""
 
-    resource: str  # disk, inodes, memory, connections, history, log, folder, copy, callers
+    resource: str  # disk, inodes, memory, connections, history, log, folder, copy, callers, certificates
     text: str  # in words that follow the node's name: has 1.0 GiB left on its disk ...
     refuses_writes: bool  # whether the shortage makes the node refuse writes while it leads
 

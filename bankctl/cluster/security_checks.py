@@ -3,7 +3,7 @@
 An operator reads these checks before each hardening step: changing `tls.mode` from "accept" to "dial" to "require", and
 then setting `auth.required`. Nothing is reported for a cluster on loopback without TLS.
 
-A `Check` has a name, whether it passed, and a message. Only a file of callers that a node cannot load fails a
+A `Check` has a name, whether it passed, and a message. Only callers or certificates that a node cannot load fail a
 check. The others at most warn.
 """
 
@@ -31,6 +31,9 @@ def security_checks(view: ClusterView) -> Iterator[Check]:
         yield Check("plain", True, text, warns=True)
     if any(security.tls_mode != "off" for _, security in nodes):
         yield _encryption(nodes)
+    if outdated := [one.node_id for one in view.reached if any(s.resource == "certificates" for s in one.shortages)]:
+        text = f"{', '.join(outdated)} could not load the files of [tls], so a removed CA may still be trusted"
+        yield Check("certs", False, f"{text}: file_not_loaded in the log says why")
     yield from _authentication(nodes)
     yield from _revocations(nodes)
 

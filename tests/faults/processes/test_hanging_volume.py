@@ -11,6 +11,7 @@ from urllib.request import urlopen
 import grpc
 import pytest
 
+from bankctl.cluster.security_checks import security_checks
 from bankd.base.cluster_view import checks_of, view_of
 from bankd.client import NO_FLOOR, SyncBankClient, TransferRequest
 from bankd.errors import BankError, Exit, NotAllowed
@@ -70,7 +71,8 @@ class SecuredCluster(LocalCluster):
 
     def failed_checks(self):
         with self.client(timeout_s=5) as bank:
-            return {check.name: check.detail for check in checks_of(view_of(bank.cluster.statuses())) if not check.good}
+            view = view_of(bank.cluster.statuses())
+        return {check.name: check.detail for check in (*checks_of(view), *security_checks(view)) if not check.good}
 
     def begin(self):
         self.start()
@@ -205,6 +207,7 @@ def test_node_refuses_callers_only_if_the_read_of_its_tokens_hangs(tmp_path):
         wait_for_line(cluster.nodes[N2], "file_not_loaded.*what=certificate.*has not finished")
         wait_until("the leader hands over", lambda: cluster.leader() in (N2, N3))
         assert f"a read of auth.tokens has hung for {READ_S_MAX} s" in cluster.failed_checks()[N1]
+        assert cluster.failed_checks()["certs"].startswith(f"{N2} could not load the files of [tls]")
         with cluster.client(N1) as reader:
             assert reader.get_balance("shop", read=Stale()).balance == 0
         with cluster.client(N1, N2) as payer:

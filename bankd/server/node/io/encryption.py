@@ -21,9 +21,10 @@ import trio
 
 from bankd.base.config import Config
 from bankd.base.text.address import is_loopback
-from bankd.errors import Code, HandshakeRefused, Refusal
+from bankd.errors import CertificateUnusable, Code, HandshakeRefused, Refusal
 from bankd.server.node.io.tls_stream import DoWork, TlsStream, check_certificate, do_now
 from bankd.server.node.io.transport import Transport
+from bankd.status import Shortage
 from bankd.wire.frames import HELLO_BYTES_MAX, FrameKind, encode_frame
 from bankd.wire.hello import Hello
 from bankd.wire.methods import Method
@@ -43,6 +44,10 @@ TLS_NOT_SET_UP: Final = Refusal(
     "TLS_NOT_SET_UP",
     "this node speaks plain text, and was sent TLS (set up its [tls] section)",
 )
+_UNUSABLE: Final = Shortage(
+    "certificates", "keeps its old certificate and CAs: the files of [tls] cannot be used", refuses_writes=False
+)
+_READ_HANGS: Final = attrs.evolve(_UNUSABLE, text="keeps its old certificate and CAs: a read of their files hangs")
 
 
 @attrs.frozen
@@ -78,6 +83,7 @@ class Encryption:
         self._connect = connect
         self._check_node = require_node(config.cluster.name)
         self._expiry_warnings = ExpiryWarnings(log)
+        self.shortage: Shortage | None = None  # why the certificates in use may differ from their files
 
     def first_expiry(self) -> Certificate | None:
         """Return the certificate that expires first in the chain of this node, or None without a certificate."""
@@ -156,5 +162,13 @@ class Encryption:
             credentials.refresh()
             if credentials.accepting is not before:
                 log.info("certificate_loaded name=%s", credentials.name)
+            self.shortage = None
+        except CertificateUnusable:
+            self.shortage = _UNUSABLE
+            raise
         finally:  # A renewal that fails must not end the warnings.
             self._expiry_warnings.check(credentials.first_expiry, credentials.name)
+
+    def note_overdue(self) -> None:
+        """Take note that `refresh` hangs."""
+        self.shortage = _READ_HANGS

@@ -1,4 +1,4 @@
-"""What a node does while a read of its tokens hangs, and while that file is missing or has mistakes."""
+"""What a node does while a read of its tokens hangs, and while they or its certificates cannot be loaded."""
 
 import os
 from contextlib import contextmanager, suppress
@@ -7,6 +7,7 @@ from threading import Thread
 import pytest
 import trio
 
+from bankctl.cluster.security_checks import security_checks
 from bankd.base.cluster_view import checks_of, view_of
 from bankd.base.config import Config
 from bankd.base.config.settings import AuthSection, ClusterSection, NodeSection
@@ -223,3 +224,23 @@ async def test_node_with_a_faulty_file_stays_ready_and_leads(world, certificates
         "keeps its old callers: auth.tokens has mistakes"
     ]
     assert await reason(await connect(world, certificates, leader, ADMIN), *read(LINEARIZABLE)) == ""
+
+
+@pytest.mark.slow
+@in_world()
+async def test_health_fails_while_a_node_cannot_load_its_certificates(world, certificates, tokens):
+    def failed_checks():
+        return [check for check in security_checks(view_of([("x:1", node_status(node))])) if not check.good]
+
+    leader = await start_protected(world, certificates, tokens)
+    operator = await connect(world, certificates, leader, ADMIN)
+    node, ca = world.node(leader), tokens.with_name("ca.pem")
+    sound = ca.read_text()
+    ca.write_text(sound[:100])
+    await trio.sleep(2 * CHECK_INTERVAL_S)
+    [check] = failed_checks()
+    assert check.detail.startswith(f"{leader} could not load the files of [tls], so a removed CA may still be trusted")
+    assert await reason(operator, *read(LINEARIZABLE)) == ""
+    ca.write_text(sound)
+    await trio.sleep(2 * CHECK_INTERVAL_S)
+    assert failed_checks() == []
