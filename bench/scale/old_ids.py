@@ -1,7 +1,7 @@
 """Resend old payments while every disk is cold, and measure how long others wait: `python -m bench.scale.old_ids`.
 
 The nodes are real processes. Each read of a history file or of the index by id sleeps first, and none finds its bytes
-in the page cache.
+in the page cache. Only for new refunds, which a node reads twice, does the cache keep what that job has read.
 """
 
 import argparse
@@ -24,15 +24,21 @@ from bench.harness.table import markdown
 COMMAND: Final = "python -m bench.scale.old_ids"
 CALL_S_MAX: Final = 600.0
 TILL_PAUSE_S: Final = 0.05
-# It runs in front of the node's command line. The disk is cold once the file of the first argument exists.
+# It runs in front of the node's command line. The disk is cold once the file of the first argument exists. If that
+# file has a text, a page is cached from its first read until the text changes.
 ON_A_COLD_DISK: Final = """
-import errno, os, runpy, sys, time
-cold, pread, preadv = sys.argv[1], os.pread, os.preadv
+import errno, os, pathlib, runpy, sys, time
+cold, pread, preadv = pathlib.Path(sys.argv[1]), os.pread, os.preadv
+cached = set()
 def is_cold(descriptor):
-    return os.path.exists(cold) and "/hist/" in os.readlink(f"/proc/self/fd/{descriptor}")
-def slow_pread(descriptor, *arguments):
-    time.sleep(0.004 * is_cold(descriptor))
-    return pread(descriptor, *arguments)
+    return cold.exists() and "/hist/" in os.readlink(f"/proc/self/fd/{descriptor}")
+def slow_pread(descriptor, size, offset):
+    if is_cold(descriptor):
+        job, file = cold.read_text(), os.fstat(descriptor).st_ino
+        pages = {(job, file, page) for page in range(offset >> 12, (offset + size + 4095) >> 12)}
+        time.sleep(0.004 * (not pages <= cached))
+        cached.update(pages if job else ())
+    return pread(descriptor, size, offset)
 def uncached_preadv(descriptor, *arguments):
     if is_cold(descriptor):
         raise OSError(errno.EAGAIN, "not in the page cache")
@@ -98,8 +104,8 @@ def measure(nodes: int, count: int) -> list[list[str]]:
         for name, node in cluster.nodes.items():
             bankctl(cluster, "snapshot", "trigger", name)
             wait_until_idle(node.pid)
-        (cluster.directory / "cold").touch()
         for title, run in jobs(cluster, bank, count).items():
+            (cluster.directory / "cold").write_text(title if "refunds" in title else "")
             with ThreadPoolExecutor(1 + nodes) as threads:
                 began, job = time.perf_counter(), threads.submit(run)
                 longest_s = max(threads.map(partial(longest_wait_s, job=job), cluster.endpoints))
