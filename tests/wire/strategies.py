@@ -35,6 +35,7 @@ from bankd.core.raft.messages import (
 )
 from bankd.core.replica.clocks import ClockRequest, ClockResponse
 from bankd.core.replica.comparison import DIGEST_BYTES, DigestNotice
+from bankd.core.replica.read_ahead import ReadAhead
 from bankd.errors import Code, Refusal
 from bankd.status import (
     CurrencySum,
@@ -163,6 +164,7 @@ messages = st.one_of(
     _between(DigestNotice, counters, st.binary(min_size=DIGEST_BYTES, max_size=DIGEST_BYTES)),
     _between(ClockRequest, counters),
     _between(ClockResponse, counters, counters),
+    _between(ReadAhead, st.lists(st.text(), max_size=3)),
 )
 
 configurations = st.builds(

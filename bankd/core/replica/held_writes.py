@@ -7,7 +7,8 @@ of old ids on a cold disk, that takes tens of seconds. So a write with ids in do
 1. The leader looks the ids up, a few at a time, while it proposes the writes of other callers.
 2. It takes the repeats out of the write (core/ledger/repeats.py), so no follower has to read their rows.
 3. It proposes the other payments, and answers the whole write when their entry is applied. It keeps the rows that these
-   payments need, such as the original of a refund, so that it need not read them again.
+   payments need, such as the original of a refund, so that it need not read them again. The followers read those rows
+   meanwhile (read_ahead.py).
 
 Later writes overtake a held one. The exception is a *pipelined* write, which its client has sent behind other requests
 of the same job: it is held until the earlier writes of its connection are proposed. Otherwise a job that is run again
@@ -87,6 +88,7 @@ class HeldWrites:
         self.lookup: RowsWanted | None = None  # what the driver is reading
         self._late: list[_Held] = []  # the held writes that were answered at their deadline
         self.has_ready = False  # whether `pass_on` would return a held write
+        self.for_followers: list[str] = []  # the ids that they should read ahead; the replica takes them out
 
     def __len__(self) -> int:
         return len(self._held)
@@ -194,6 +196,8 @@ class HeldWrites:
         looked_up.repeats |= ledger.find_repeats(held.call.command, payments, read)
         needed = {id_ for position, ids in payments.items() if position not in looked_up.repeats for id_ in ids}
         rows = {row: transfer for row, transfer in read.transfers.items() if transfer.record.tx_id in needed}
+        if held.pending:  # Otherwise the entry comes as soon as a hint would.
+            self.for_followers += [transfer.record.tx_id for transfer in rows.values()]
         if rows and self._count_rows_kept() + len(rows) > ROWS_KEPT_MAX:
             looked_up.spilled = None
         if looked_up.spilled is read.wanted.spilled:

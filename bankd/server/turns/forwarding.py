@@ -23,6 +23,11 @@ from bankd.wire.requests import decode_request
 # Only the leader answers these methods, so other nodes forward them. Every node answers the rest.
 LEADER_ONLY: Final = WRITES | {rpc.method for rpc in RPCS.values() if rpc.needs_leader}
 
+# The high bits of a forwarded call's id are its *lane*, which stands for the client's connection. The leader keeps
+# pipelined writes in order only within a lane, so one client does not wait for the old ids of another.
+LANE_SHIFT: Final = 40
+LANES: Final = 1 << (63 - LANE_SHIFT)
+
 # The "outcome unknown" answer for a forwarded call that is not a write, such as a leadership transfer.
 LEADERSHIP_UNKNOWN: Final = Refusal(
     Code.UNKNOWN, "OUTCOME_UNKNOWN", "the connection to the leader was lost: ask GetNodeStatus who leads now"
@@ -85,15 +90,16 @@ class ForwardedCalls[F: Forwarded]:
     def __len__(self) -> int:
         return len(self._calls)
 
-    def add(self, call: F) -> int | Refusal:
+    def add(self, call: F, lane: int = 0) -> int | Refusal:
         """Return the id under which the call must be sent, or a refusal if too many calls wait."""
         if (refusal := self._limiter.check(call.caller, call.calls)) is not None:
             return refusal
         self._limiter.take(call.caller, call.calls)
         self._total.waiting += call.calls
-        self._last_id += 1
-        self._calls[self._last_id] = call
-        return self._last_id
+        self._last_id = self._last_id % ((1 << LANE_SHIFT) - 1) + 1
+        call_id = lane << LANE_SHIFT | self._last_id
+        self._calls[call_id] = call
+        return call_id
 
     def take(self, call_id: int) -> F | None:
         """Remove and return the call with this id, for the driver to answer. Return None if it was already answered."""

@@ -25,6 +25,7 @@ from bankd.core.replica.comparison import DigestNotice
 from bankd.core.replica.core import Replica
 from bankd.core.replica.effects import Effects, Result
 from bankd.core.replica.events import Event, PeerMessage, SnapshotFailed, SnapshotReceived, SnapshotSealed
+from bankd.core.replica.read_ahead import ReadAhead
 from bankd.errors import NodeError, Refusal
 from bankd.simulator.world.checkers import Violation
 from bankd.simulator.world.context import StartupState
@@ -126,6 +127,8 @@ class ReplicaTrace(Trace):
     def _sent(self, now_ns: int, node: NodeId, message: PeerMessage) -> None:
         if isinstance(message, DigestNotice):
             self.note(now_ns, node, f"{node}->{message.to} digest of {message.index}")
+        elif isinstance(message, ReadAhead):
+            self.note(now_ns, node, f"{node}->{message.to} read {len(message.ids)} ids ahead")
         elif not isinstance(message, HeartbeatRequest | HeartbeatResponse | ClockMessage):
             self.note(now_ns, node, show_message(message))
 

@@ -1,4 +1,4 @@
-"""Encode and decode the frame bodies that peers exchange: Raft messages, state digests and clock readings.
+"""Encode and decode the frame bodies that peers exchange: Raft messages, digests, clock readings and hints.
 
 Sender and receiver are those of the connection, and are not repeated in the bytes. Decoding checks the form: kinds are
 known, counters are far from overflowing, entries follow each other without a gap and with terms that never decrease.
@@ -35,6 +35,7 @@ from bankd.core.raft.messages import (
 from bankd.core.replica.clocks import ClockRequest, ClockResponse
 from bankd.core.replica.comparison import DIGEST_BYTES, DigestNotice
 from bankd.core.replica.events import PeerMessage
+from bankd.core.replica.read_ahead import ReadAhead
 from bankd.errors import ProtocolError
 from bankd.pb import raft_pb2 as pb
 from bankd.types import LogIndex, NodeId, Term
@@ -199,7 +200,7 @@ class _Kind:
         outer_field = pb.Message.DESCRIPTOR.fields_by_name[name]
         assert outer_field.message_type is not None, f"{name} is no message"
         descriptors = [outer_field.message_type.fields_by_name[field] for field in fields]
-        has_bytes = any(field.type == field.TYPE_BYTES for field in descriptors)
+        has_bytes = any(field.type in (field.TYPE_BYTES, field.TYPE_STRING) for field in descriptors)
         self.tag = bytes_tag(outer_field.number)
         # Only a message without bytes fields is encoded by hand. None selects the generated class.
         self.tags = None if has_bytes else [varint_tag(field.number) for field in descriptors]
@@ -227,6 +228,7 @@ _KIND_BY_NAME: Final[Mapping[str | None, _Kind]] = {
         _Kind("digest_notice", DigestNotice, "index", check=_check_digest),
         _Kind("clock_request", ClockRequest, "asked_ns"),
         _Kind("clock_response", ClockResponse, "asked_ns", "wall_ns"),
+        _Kind("read_ahead", ReadAhead),
     )
 }
 _KIND_BY_CLASS: Final[Mapping[type, _Kind]] = {kind.message_class: kind for kind in _KIND_BY_NAME.values()}

@@ -8,13 +8,15 @@ import trio
 from bankd import NO_FLOOR, AccountRequest, TransactionRequest, TransferRequest
 from bankd.client import RetryPolicy, legs
 from bankd.core.ledger.spilled import RowsWanted
+from bankd.core.replica import held_writes
+from bankd.core.replica.read_ahead import ReadsAhead
 from bankd.errors import OutcomeUnknown
-from bankd.server.node.replica_driver import snapshots
+from bankd.server.node.replica_driver import node, snapshots
 from bankd.storage.replica import history_jobs
 from bankd.storage.replica.history_reads import read_history
 from bankd.storage.replica.jobs import long_pause
 from bankd.wire.client_codec import decode_transfer, encode_submit_transfers
-from bankd.wire.methods import Method
+from bankd.wire.methods import Feature, Method
 from tests.faults.in_process.harness.client import client_of
 from tests.faults.in_process.steps import wait_spilled
 from tests.server.node.grpc.bundles import answers_to, begin_together, pay
@@ -33,10 +35,13 @@ HOLDS = [TransactionRequest([legs.hold("cards", "shop", 1)] * 3, tx_id=f"old {nu
 ACCOUNTS = [AccountRequest(f"account {number}", tx_id=f"old {number}") for number in range(OLD)]
 
 
-def read_from_a_cold_disk(files, wanted):
-    ids = len(wanted.ids) + len(wanted.request_ids) if isinstance(wanted, RowsWanted) else 0
+def wait_for_disk(ids):
     for _ in range(round(ids * READ_S / snapshots.LONG_PAUSE_S)):
         yield long_pause
+
+
+def read_from_a_cold_disk(files, wanted):
+    yield from wait_for_disk(len(wanted.ids) + len(wanted.request_ids) if isinstance(wanted, RowsWanted) else 0)
     return (yield from read_history(files, wanted))
 
 
@@ -226,6 +231,52 @@ async def test_one_old_id_does_not_wait_for_a_job_that_comes_through_the_same_fo
             await trio.sleep(0.1)
             with trio.fail_after(OLD * READ_S / 2):
                 assert (await till.create_accounts(ACCOUNTS[-1:], timeout_s=30))[0].repeated
+
+
+@with_small_files
+async def test_a_job_does_not_wait_for_the_old_ids_of_another_that_comes_through_the_same_follower(world, monkeypatch):
+    await start_with_old_transfers(world, monkeypatch)
+    follower = world.followers()[0]
+    async with client_at(world, follower) as bank, client_at(world, follower) as other, trio.open_nursery() as nursery:
+        nursery.start_soon(JOBS["many batches"], bank)
+        await trio.sleep(0.1)
+        with trio.fail_after(PAUSE_S_MAX):
+            assert all(await other.transfer_many(new_payments(30), batch_size=10))
+
+
+@with_small_files
+async def test_fresh_reads_at_a_follower_do_not_wait_for_the_originals_of_many_new_refunds(world, monkeypatch):
+    def read_through_the_page_cache(files, wanted):
+        cached = caches.setdefault(id(files.source), set())
+        yield from wait_for_disk(len(set(wanted.ids) - cached))
+        cached.update(wanted.ids)
+        return (yield from read_history(files, wanted))
+
+    async def refund():
+        refunds = [TransferRequest("shop", "cards", 1, reverses=row.tx_id) for row in TRANSFERS]
+        assert all(await bank.transfer_many(refunds, timeout_s=30))
+
+    leader, caches = await start_with_old_transfers(world, monkeypatch), {}
+    monkeypatch.setattr(history_jobs, "read_history", read_through_the_page_cache)
+    monkeypatch.setattr(held_writes, "SHARE_IDS", 2)  # 160 ms for a lookup, as for 16 ids at 4 ms a read
+    async with client_at(world, leader) as bank, client_at(world, world.followers()[0]) as till:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(refund)
+            balance = before = (await till.get_balance("shop")).balance
+            while balance == before:
+                await trio.sleep(0.1)
+                with trio.fail_after(PAUSE_S_MAX):
+                    balance = (await till.get_balance("shop")).balance
+        assert balance == before - OLD
+
+
+@with_small_files
+async def test_a_follower_that_does_not_announce_it_gets_no_hint_to_read_ahead(world, monkeypatch):
+    monkeypatch.setattr(node, "FEATURES", node.FEATURES & ~Feature.READS_AHEAD)
+    monkeypatch.setattr(ReadsAhead, "start", lambda *_: pytest.fail("a node of 0.12.0 would close the connection"))
+    async with client_at(world, await start_with_old_transfers(world, monkeypatch)) as bank:
+        refunds = [TransferRequest("shop", "cards", 1, reverses=row.tx_id) for row in TRANSFERS]
+        assert all(await bank.transfer_many(refunds, timeout_s=30))
 
 
 @pytest.mark.parametrize("kill_after_s", [0.5, 1.1, 2.3, 3.7])
