@@ -1,6 +1,6 @@
 """Decide when a read can be answered: shared ReadIndex rounds, and waits for an applied index.
 
-`Replica` (core.py) passes each read to `Reads.begin`, and answers those that `take_answerable` returns. A read's mode
+`Replica` passes each read to `Reads.begin`, and answering.py takes those that `take_answerable` returns. A read's mode
 says how fresh the state must be.
 
 1. A linearizable read joins the next *round*, which asks Raft for a read index. While a round is in progress, new
