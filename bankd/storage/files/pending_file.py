@@ -79,7 +79,7 @@ class PendingFile:
         """Sync the file, and durably rename it to `name` in the same directory."""
         self._begin_step()
         self._file.sync()
-        self._close()  # Windows cannot rename an open file.
+        self.close()  # Windows cannot rename an open file.
         self._disk.rename(self.path, self.path.parent / name)
         self._disk.fsync_dir(self.path.parent)
         self.is_open = False
@@ -92,11 +92,12 @@ class PendingFile:
         if not self.is_open:
             return
         self.is_open = self._is_usable = False
-        self._close()
+        self.close()
         if self.path.name in self._disk.listdir(self.path.parent):
             self._disk.unlink(self.path)
 
-    def _close(self) -> None:
+    def close(self) -> None:
+        """Close the file, and leave it on the disk. Calling this again does nothing."""
         if not self._is_closed:
             self._is_closed = True
             self._file.close()

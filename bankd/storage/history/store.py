@@ -51,6 +51,7 @@ class HistoryStore:
         self.cached = CachedReads()
         self._disk = disk
         self._reserve_bytes = reserve_bytes
+        self._drafts: list[PendingFile] = []
         self._sizes: dict[str, int] = {}  # of the files that are there
         self._readers: dict[str, HistoryReader] = {}  # each keeps its file's table of contents in memory
         self._checked: set[str] = set()  # files that were verified completely since the process started
@@ -85,7 +86,15 @@ class HistoryStore:
         if self.directory.name not in self._disk.listdir(self.directory.parent):
             self._disk.mkdir(self.directory)
             self._disk.fsync_dir(self.directory.parent)
-        return PendingFile(self._disk, self.directory / f"{name}{TEMPORARY_SUFFIX}", self._reserve_bytes)
+        draft = PendingFile(self._disk, self.directory / f"{name}{TEMPORARY_SUFFIX}", self._reserve_bytes)
+        self._drafts = [*(one for one in self._drafts if one.is_open), draft]
+        return draft
+
+    def close(self) -> None:
+        """Close what is open. Drafts stay on disk, for the next start to remove."""
+        self.cached.close()
+        for draft in self._drafts:
+            draft.close()
 
     def add(self, draft: PendingFile, file: HistoryFile) -> None:
         """Make a complete file durable under its name. It replaces the one that is there, which may be damaged."""

@@ -187,7 +187,7 @@ class SnapshotManager:
         for reader in self._readers.values():
             reader.close()
         self._readers.clear()
-        self.history.store.cached.close()
+        self._store.close()
         self.history.kept_amounts.limit(0)  # An application may go on after it has closed an embedded bank.
 
     # Files that another program has deleted

@@ -228,6 +228,12 @@ class SnapshotStore:
     def _find(self, snapshot: SnapshotRef) -> _Stored | None:
         return next((stored for stored in self._snapshots if stored.ref == snapshot), None)
 
+    def close(self) -> None:
+        """Close what is open. Unfinished files stay on disk, for the next start to remove."""
+        for draft in self._pending_files.values():
+            draft.close()
+        self.history.close()
+
     def _create_pending(self, name: str) -> PendingFile:
         assert name not in self._pending_files or not self._pending_files[name].is_open, f"{name} is in progress"
         self._pending_files[name] = draft = PendingFile(self._disk, self._directory / name, self._reserve_bytes)

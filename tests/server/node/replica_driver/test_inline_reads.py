@@ -3,6 +3,7 @@
 import errno
 import os
 import threading
+from functools import partial
 from io import FileIO
 
 import attrs
@@ -17,6 +18,7 @@ from bankd.server.node.replica_driver.inline_reads import InlineReads
 from bankd.storage.files import cached_reads
 from bankd.storage.replica import history_reads
 from bankd.storage.replica.history_jobs import HistoryJobs
+from bankd.storage.replica.jobs import long_pause
 from tests.ages.site.small_files import use_small_files
 from tests.waiting import wait_until
 
@@ -155,9 +157,22 @@ def test_files_stay_open_only_up_to_a_limit_and_until_they_are_deleted_or_the_ba
         bank.get_transfer_status(f"u{first // 2}")
     assert 0 < len(open_files_in(tmp_path / "hist")) <= cached_reads.OPEN_FILES_MAX + 3  # A thread may be at work.
     wait_until("no merged index is open", lambda: not any("deleted" in path for path in open_files_in(tmp_path)))
-    wait_until(
-        "no index is being written", lambda: not any(".tmp" in path for path in open_files_in(tmp_path / "hist"))
-    )
+    bank.close()
+    assert open_files_in(tmp_path) == []
+
+
+@pytest.mark.slow
+def test_bank_that_closes_while_it_writes_an_index_leaves_no_file_open(bank, tmp_path, monkeypatch):
+    def never_finish(jobs):
+        yield partial(jobs.store.create, "merging-forever")
+        is_writing.set()
+        while True:
+            yield long_pause
+
+    is_writing = threading.Event()
+    monkeypatch.setattr(HistoryJobs, "_tidy_id_index", never_finish)
+    bank.transfer_many([TransferRequest("ann", "bob", 1, f"u{number}") for number in range(64)])
+    wait_until("an index is being written", is_writing.is_set)
     bank.close()
     assert open_files_in(tmp_path) == []
 
