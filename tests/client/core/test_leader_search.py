@@ -1,12 +1,16 @@
 """A client keeps the connection that serves it while it looks for the leader."""
 
+import attrs
 import pytest
 
 from bankd.client.core.connection import ConnectionState
 from bankd.client.core.dialer import HEAD_START_S_MIN
 from bankd.client.core.endpoints import HOPS_MAX
 from bankd.client.core.leader_search import LEADER_SOUGHT_EVERY_S
-from bankd.wire.frames import FLAG_HOPPED
+from bankd.client.core.pending import ClientCall
+from bankd.core.replica import refusals
+from bankd.wire.frames import FLAG_HOPPED, FLAG_PIPELINED, FrameKind, encode_frame
+from bankd.wire.methods import Method
 from tests.client.table import Table
 
 MEMBERS = ("n1:1", "n2:2", "n3:3")
@@ -132,5 +136,35 @@ def test_the_token_goes_to_no_other_machine_in_plain_text():
     forward(table, follower := table.greet(node_id="n1"))
     pay_through(table, follower)
     table.greet(node_id="n1", **N2_LEADS)
+    pay_through(table, follower)
+    assert table.core.connections == [follower]
+
+
+def waiting_probe():
+    """Return a client whose probe has found the leader while a later batch of a bulk call waits for its retry."""
+    table, follower = probing_the_leader()
+    batch = ClientCall(Method.SUBMIT_TRANSFERS, b"", bytes, write=True, flags=FLAG_PIPELINED)
+    pending = table.core.submit(batch, table.now + 60, table.now)
+    [frame] = table.sent(follower)
+    table.core.refused(follower, frame.call_id, attrs.evolve(refusals.overloaded(), retry_after_ms=30_000), table.now)
+    return table, follower, table.greet(**N2_LEADS), pending
+
+
+def test_calls_move_to_the_leader_only_when_no_batch_waits_for_its_retry():
+    table, follower, leader, batch = waiting_probe()
+    pay_through(table, follower)
+    table.core.cancel(batch, table.now)
+    table.advance(0.1)
+    table.transfer()
+    assert len(table.sent(leader)) == 1
+
+
+@pytest.mark.parametrize("end", ["goaway", "silence"])
+def test_calls_do_not_move_to_a_leader_that_may_have_gone_while_the_probe_waited(end):
+    table, follower, leader, batch = waiting_probe()
+    table.core.cancel(batch, table.now)
+    if end == "goaway":
+        table.core.received(leader, encode_frame(FrameKind.GOAWAY, Method.NONE, 0), table.now)
+    table.advance(0.1 if end == "goaway" else LEADER_SOUGHT_EVERY_S)
     pay_through(table, follower)
     assert table.core.connections == [follower]
