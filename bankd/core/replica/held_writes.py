@@ -52,6 +52,9 @@ HELD_BYTES_MAX: Final = 64 * 1024 * 1024  # enough for all the largest requests 
 # Writes that are past their deadline have these limits of their own. At either, their senders get no more writes held.
 LATE_WRITES_MAX: Final = 1024
 LATE_BYTES_MAX: Final = HELD_BYTES_MAX
+# At these, no sender does. The waiting writes of one caller may all become late at once, and must not reach them.
+ALL_LATE_WRITES_MAX: Final = 16 * LATE_WRITES_MAX
+ALL_LATE_BYTES_MAX: Final = 3 * LATE_BYTES_MAX
 PAYMENT_BYTES: Final = 512  # the memory for a payment in doubt and its outcome, in addition to the request's bytes
 ROWS_KEPT_MAX: Final = 16_384  # rows that are read ahead for entries; two full batches of refunds
 BEFORE_LOG: Final = range(-1, 0)  # `RowsWanted.entries` of a lookup, whose writes have no entry yet
@@ -124,10 +127,12 @@ class HeldWrites:
         return passed
 
     def _has_too_many_late(self, sender: object) -> bool:
-        """Whether late writes keep this sender's next one from being held. At twice a limit, that is true of all."""
+        """Whether late writes keep this sender's next one from being held."""
         late_bytes = sum([held.size_bytes for held in self._late])
-        use = max(len(self._late) / LATE_WRITES_MAX, late_bytes / LATE_BYTES_MAX)
-        return use >= 2 or (use >= 1 and any(held.call.sender == sender for held in self._late))
+        if len(self._late) >= ALL_LATE_WRITES_MAX or late_bytes >= ALL_LATE_BYTES_MAX:
+            return True
+        has_many = len(self._late) >= LATE_WRITES_MAX or late_bytes >= LATE_BYTES_MAX
+        return has_many and any(held.call.sender == sender for held in self._late)
 
     def _hold(self, call: WriteCall, spilled: Spilled, pending: Sequence[tuple[int, Sequence[str]]]) -> _Held:
         # Even a write without ids in doubt must remember the files, because its ids may move into newer ones while it

@@ -202,13 +202,28 @@ def test_a_conflict_is_found_in_a_leg_that_leaves_the_memory_during_the_lookup(g
     assert (outcome.leg, outcome.differs) == (SPILLED, ("amount",))
 
 
-def test_late_writes_keep_only_their_own_sender_out(group, monkeypatch):  # B1
-    monkeypatch.setattr(held_writes, "LATE_WRITES_MAX", 3)
-    monkeypatch.setattr(group.replicas[N1], "_waiting_calls_max", 3)
+def make_three_late(group):
     for number in range(3):
         send(group, f"try {number}", batch(*OLD), sender="job", deadline_ns=5)
     group.now_ns = 5
     group.pass_ticks(N1, SWEEP_TICKS)
+
+
+@pytest.mark.parametrize("limit", ["ALL_LATE_WRITES_MAX", "ALL_LATE_BYTES_MAX"])
+def test_late_writes_of_all_senders_are_limited(group, monkeypatch, limit):  # B1
+    monkeypatch.setattr(held_writes, limit, 3)
+    make_three_late(group)
+    send(group, "old", batch("t0"), sender="till")
+    send(group, "new", batch("n1"), sender="till")
+    assert refusal(group, "old").reason == "OVERLOADED"
+    assert isinstance(group.answers["new"], TransfersDone)
+
+
+@pytest.mark.parametrize(("limit", "value"), [("LATE_WRITES_MAX", 3), ("LATE_WRITES_MAX", 1), ("LATE_BYTES_MAX", 1)])
+def test_late_writes_keep_only_their_own_sender_out(group, monkeypatch, limit, value):  # B1
+    monkeypatch.setattr(held_writes, limit, value)
+    monkeypatch.setattr(group.replicas[N1], "_waiting_calls_max", 3)
+    make_three_late(group)
     send(group, "try 3", batch(*OLD), sender="job")
     send(group, "other", batch("t0", "new"), sender="till")
     bring_all(group)
