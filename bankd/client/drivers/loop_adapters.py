@@ -27,6 +27,7 @@ from bankd.client.drivers.clocks import is_time_frozen, real_monotonic
 from bankd.client.drivers.poller import Poller, new_poller
 
 RECEIVE_BYTES_MAX: Final = 256 * 1024
+FIRST_RECEIVE_BYTES: Final = 8 * 1024  # Many connections get only a Hello, and filling a large buffer is slow.
 
 F = TypeVar("F", bound=Callable[..., object])
 OnData = Callable[[bytes], None]
@@ -101,8 +102,7 @@ class SocketTransport(Transport):
         super().__init__(stream)
         self._sockets = sockets
         self._new_event = new_event
-        self._buffer = bytearray(RECEIVE_BYTES_MAX)
-        self._view = memoryview(self._buffer)
+        self._buffer = memoryview(bytearray(FIRST_RECEIVE_BYTES))
 
     async def receive(self, on_data: OnData) -> Never:
         errors: list[Exception] = []
@@ -136,7 +136,10 @@ class SocketTransport(Transport):
             return None
         if not size:
             raise EndOfStream
-        return bytes(self._view[:size])
+        data = bytes(self._buffer[:size])
+        if size == len(self._buffer) < RECEIVE_BYTES_MAX:
+            self._buffer = memoryview(bytearray(RECEIVE_BYTES_MAX))
+        return data
 
 
 @attrs.frozen
