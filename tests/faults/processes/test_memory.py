@@ -94,6 +94,7 @@ def test_a_node_takes_large_rows_beyond_two_history_files_within_its_limit(tmp_p
         node = start(cluster)
         pay(cluster, make_row, count, Random(0))
         assert resident_bytes(node, "VmHWM") < memory_bytes
-        assert "memory_space enough=False" not in whole_log(node)
         assert restart(cluster) == count
         assert resident_bytes(node, "VmHWM") < memory_bytes
+        node.kill()
+        assert "memory_space enough=False" not in whole_log(node)
