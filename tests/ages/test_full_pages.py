@@ -75,7 +75,7 @@ def _late(monkeypatch):
     def with_late_part(call, done, now_ns):
         return reads.with_part(call, done, call.deadline_ns - 1 if isinstance(call, reads.RestOfPage) else now_ns)
 
-    monkeypatch.setattr("bankd.core.replica.core.with_part", with_late_part)
+    monkeypatch.setattr("bankd.core.replica.answering.with_part", with_late_part)
     monkeypatch.setattr(history_reads, "ROWS_PER_BLOCK", 1)
 
 
