@@ -2,7 +2,14 @@
 
 import pytest
 
-from bankd.client.core.connection import CONNECT_S_MAX, GREETING_S_MAX, PING_AFTER_S, SILENCE_S_MAX, ConnectionState
+from bankd.client.core.connection import (
+    CONNECT_S_MAX,
+    GREETING_S_MAX,
+    LONG_GREETING_S_MAX,
+    PING_AFTER_S,
+    SILENCE_S_MAX,
+    ConnectionState,
+)
 from bankd.client.retry import RetryPolicy
 from bankd.errors import (
     OutcomeUnknown,
@@ -83,11 +90,15 @@ def test_damaged_greeting_is_not_waited_for():
     assert connection.state is ConnectionState.CLOSED
 
 
-def test_node_that_does_not_greet_for_long_is_tried_again():
+@pytest.mark.parametrize(("timeout_s", "waited_s"), [(2.0, GREETING_S_MAX), (60.0, LONG_GREETING_S_MAX)])
+def test_node_that_does_not_greet_for_long_is_tried_again(timeout_s, waited_s):
     table = Table.of("n1:1")
     table.balance(timeout_s=60.0)
+    table.balance(timeout_s=timeout_s)  # The latest call counts.
     hung = late(table)
-    table.advance(GREETING_S_MAX - CONNECT_S_MAX + 0.3)
+    table.advance(waited_s - CONNECT_S_MAX - 0.3)
+    assert table.opening() is hung
+    table.advance(0.6)
     assert table.opening() is not hung
     assert table.closed == [hung]
 
