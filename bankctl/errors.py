@@ -261,6 +261,8 @@ def message_of(error: BankError, exponent: int | None = None, funds_are: str = "
 def hint_of(error: BankError, code: Exit, noun: str, *, has_written: bool) -> str:
     """Return what the user should do next, or "". `noun` names what was sent, such as "transfer"."""
     tx_id = error.metadata.get("client_tx_id", "")
+    if isinstance(error, errors.NotAllowed) and "advice" in error.metadata:  # from `cluster health`
+        return error.metadata["advice"]
     if "id_prefix" in error.metadata:  # The caller may use only ids with this prefix.
         return "begin your own ids with that prefix, and give --id-prefix for the ids that bankctl generates"
     if error.metadata.get("needs") == "account":  # A tenant has asked for a list without naming one of its accounts.

@@ -88,6 +88,7 @@ class SecurityStatus:
     plaintext_clients: int
     callers: str = ""  # a fingerprint of the callers in use; empty without `auth.tokens`
     callers_outdated: bool = False  # the file of the callers could not be loaded, or its read hangs
+    cas: str = ""  # a fingerprint of the CAs that it trusts; empty without TLS
 
 
 @json_result

@@ -12,9 +12,11 @@ from typing import Final
 
 from bankd.base.cluster_view import Check, ClusterView
 from bankd.status import AuthMode, SecurityStatus
+from bankd.types import Reason
 
 NodeSecurity = Sequence[tuple[str, SecurityStatus]]  # the id and security status of each node that reports one
 
+_SEE_LOG: Final = "file_not_loaded in the log says why"
 # For each mode that admits clients without a token, the setting that causes it.
 _WHY_UNAUTHENTICATED: Final = {
     AuthMode.OFF: "auth.tokens is not set",
@@ -31,11 +33,9 @@ def security_checks(view: ClusterView) -> Iterator[Check]:
         yield Check("plain", True, text, warns=True)
     if any(security.tls_mode != "off" for _, security in nodes):
         yield _encryption(nodes)
-    if outdated := [one.node_id for one in view.reached if any(s.resource == "certificates" for s in one.shortages)]:
-        text = f"{', '.join(outdated)} could not load the files of [tls], so a removed CA may still be trusted"
-        yield Check("certs", False, f"{text}: file_not_loaded in the log says why")
+    yield from _certificates(view, nodes)
     yield from _authentication(nodes)
-    yield from _revocations(nodes)
+    yield from _revocations(view, nodes)
 
 
 def _encryption(nodes: NodeSecurity) -> Check:
@@ -73,23 +73,35 @@ def _authentication(nodes: NodeSecurity) -> Iterator[Check]:
         yield Check("auth", True, "; ".join(open_for_all), warns=True)
 
 
-def _revocations(nodes: NodeSecurity) -> Iterator[Check]:
+def _certificates(view: ClusterView, nodes: NodeSecurity) -> Iterator[Check]:
+    """Report if a CA that one node has removed may still be trusted by another one."""
+    risk = "so a removed CA may still be trusted"
+    if outdated := [one.node_id for one in view.reached if any(s.resource == "certificates" for s in one.shortages)]:
+        yield Check("certs", False, f"{', '.join(outdated)} could not load the files of [tls], {risk}: {_SEE_LOG}")
+    elif groups := _differing([(name, security.cas) for name, security in nodes]):
+        yield Check("certs", True, f"the CAs differ between {groups}, {risk}: copy tls.ca to all nodes", warns=True)
+
+
+def _revocations(view: ClusterView, nodes: NodeSecurity) -> Iterator[Check]:
     """Report if a token that one node has revoked may still work on another one."""
-    # Group the nodes by `callers`, a fingerprint of the tokens that each has loaded.
-    names_by_callers: dict[str, list[str]] = {}
-    for name, security in nodes:
-        if security.callers:
-            names_by_callers.setdefault(security.callers, []).append(name)
+    risk, advice = "so a revoked token may still work", "copy the newest auth.tokens to all nodes"
     if outdated := [name for name, security in nodes if security.callers_outdated]:
-        cause = f"{', '.join(outdated)} could not load auth.tokens"
-        advice = "file_not_loaded in the log says why"
-    elif len(names_by_callers) > 1:
-        cause = f"differ between {' and '.join('/'.join(names) for names in names_by_callers.values())}"
-        advice = "copy the newest auth.tokens to all nodes"
-    else:
-        return
-    # The files differ for a moment during every change of the callers, so that alone is only a warning.
-    yield Check("callers", not outdated, f"{cause}, so a revoked token may still work: {advice}", warns=not outdated)
+        yield Check("callers", False, f"{', '.join(outdated)} could not load auth.tokens, {risk}: {_SEE_LOG}")
+    elif strangers := [one.name for one in view.nodes if one.error and one.error.reason == Reason.UNAUTHENTICATED]:
+        cause = f"{_with_verb(strangers, 'refuse')} this caller, whom the other nodes accept"
+        yield Check("callers", True, f"{cause}, {risk}: {advice}", warns=True)
+    elif groups := _differing([(name, security.callers) for name, security in nodes]):
+        # The files differ for a moment during every change of the callers, so that alone is only a warning.
+        yield Check("callers", True, f"differ between {groups}, {risk}: {advice}", warns=True)
+
+
+def _differing(fingerprints: Sequence[tuple[str, str]]) -> str:
+    """Group the nodes that have a fingerprint by it, as in "n1/n3 and n2". Return "" if all have the same."""
+    groups: dict[str, list[str]] = {}
+    for name, fingerprint in fingerprints:
+        if fingerprint:
+            groups.setdefault(fingerprint, []).append(name)
+    return " and ".join("/".join(names) for names in groups.values()) if len(groups) > 1 else ""
 
 
 def _with_verb(names: Sequence[str], verb: str) -> str:

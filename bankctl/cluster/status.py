@@ -250,13 +250,17 @@ def diagnose(context: CommandContext) -> Diagnosis:
     """Run all health checks.
 
     Raises BankError if no node answers. If the only failed checks are those of nodes that deny this caller access, the
-    cluster may well be healthy, so the first such denial (NotAllowed) is raised instead of a diagnosis.
+    cluster may well be healthy, so the first such denial (NotAllowed) is raised instead of a diagnosis. It carries the
+    advice of the check `callers`, because the nodes that accept the caller show that its token is not to blame.
     """
     view = ask_nodes(context)
     checks = [*checks_of(view), *security_checks(view)]
     refusals = {node.name: node.error for node in view.nodes if isinstance(node.error, NotAllowed)}
     if refusals and all(check.good or check.name in refusals for check in checks):
-        raise next(iter(refusals.values()))
+        denial = next(iter(refusals.values()))
+        if advice := next((check.detail for check in checks if check.name == "callers"), ""):
+            denial = type(denial)(attrs.evolve(denial.refusal, metadata={**denial.metadata, "advice": advice}))
+        raise denial
     return view, [*checks, check_quorum(context)]
 
 

@@ -42,6 +42,13 @@ def test_refusal_hides_no_fault_that_other_nodes_show(cluster, command):
     assert ask(cluster, command).exit is Exit.UNHEALTHY
 
 
+def test_health_says_that_a_node_which_alone_refuses_the_caller_may_accept_a_revoked_token(cluster):
+    cluster[2].valid_tokens = {b"bank_other"}
+    ran = ask(cluster, "cluster health")
+    assert "n3 refuses this caller, whom the other nodes accept, so a revoked token may still work" in ran.err
+    assert "--token-file" not in ran.err
+
+
 def test_backup_asks_no_node_again_that_has_refused_the_caller(cluster, tmp_path):
     refuse_as_for_a_reader(cluster)
     ran = ask(cluster, f"snapshot save {tmp_path}/backup.snap")

@@ -8,6 +8,7 @@ missing CA at its start, with the same errors that a peer would report.
 
 from collections.abc import Mapping
 from contextlib import suppress
+from hashlib import sha256
 from pathlib import Path
 from ssl import (
     CERT_NONE,
@@ -94,6 +95,11 @@ class Credentials:
         self.first_expiry = first_expiry
         self._contents = contents
         self.dialing, self.accepting = dialing, accepting
+
+    @property
+    def cas_fingerprint(self) -> str:
+        """A short hash of the trusted CAs. Their order in the file does not change it."""
+        return sha256(b"".join(sorted(self._cas))).hexdigest()[:12]
 
     def must_verify_again(self, session: TlsSession) -> bool:
         """Whether the other side has shown a certificate, and a CA has been removed since then."""

@@ -486,6 +486,14 @@ def test_health_reports_if_a_revoked_token_may_still_work(cluster, callers, warn
     assert [line.startswith(f"{verdict}  callers   {warning}") for line in lines] == ([True] if warning else [])
 
 
+@pytest.mark.parametrize(("cas", "warns"), [("aaa", False), ("aba", True), ("aa ", False)])
+def test_health_warns_if_the_nodes_trust_different_cas(cluster, cas, warns):
+    for server, fingerprint in zip(cluster, cas, strict=True):
+        server.security = SecurityStatus("require", "required", False, (), 0, cas=fingerprint.strip())
+    ran = ask(cluster, "cluster health")
+    assert (ran.exit, "warn  certs     the CAs differ between n1/n3 and n2" in ran.out) == (Exit.OK, warns)
+
+
 def test_plain_text_and_callers_without_tokens_are_reported(cluster):
     """An operator looks here before each step that makes the cluster safer."""
     ours = SecurityStatus("accept", "waiting", True, (NodeId("n2"), NodeId("n3")), 1)

@@ -89,6 +89,10 @@ class Encryption:
         """Return the certificate that expires first in the chain of this node, or None without a certificate."""
         return None if self._credentials is None else self._credentials.first_expiry
 
+    @property
+    def cas_fingerprint(self) -> str:
+        return "" if self._credentials is None else self._credentials.cas_fingerprint
+
     def accepting_context(self) -> SSLContext | None:
         """Return the current context for connections that others open, or None without a certificate."""
         return None if self._credentials is None else self._credentials.accepting

@@ -32,7 +32,7 @@ from tests.server.node.admission.protected import certificates as certificates
 from tests.server.node.admission.protected import tokens as tokens
 from tests.server.node.io.encryption import dial_tls, greet
 from tests.server.node.scenarios import in_world
-from tests.wire.tls.certificates import client
+from tests.wire.tls.certificates import Certificates, client
 
 ADMIN = TOKENS[Role.ADMIN]
 REFUSED = "TOKENS_UNREADABLE"
@@ -244,3 +244,15 @@ async def test_health_fails_while_a_node_cannot_load_its_certificates(world, cer
     ca.write_text(sound)
     await trio.sleep(2 * CHECK_INTERVAL_S)
     assert failed_checks() == []
+
+
+@pytest.mark.slow
+@in_world()
+async def test_status_shows_that_a_node_trusts_another_ca(world, certificates, tokens):
+    node = world.node(await start_protected(world, certificates, tokens))
+    before, ca = node_status(node).security.cas, tokens.with_name("ca.pem")
+    (other := tokens.with_name("other")).mkdir()
+    Certificates(other).credentials(client("x", CLUSTER))
+    ca.write_text(ca.read_text() + (other / "ca.pem").read_text())
+    await trio.sleep(2 * CHECK_INTERVAL_S)
+    assert node_status(node).security.cas not in (before, "")
