@@ -22,7 +22,7 @@ from bankd.client.result_parts import NO_FIELDS
 from bankd.client.rules.rows import RunningSums
 from bankd.client.sending.explanations import add_note
 from bankd.client.sending.writes import send_many, send_opening
-from bankd.client.toolkit.answers import NOT_SENT, initial_balance_not_allowed, warn_of_wildcard
+from bankd.client.toolkit.answers import initial_balance_not_allowed, warn_of_wildcard
 from bankd.client.toolkit.argument_types import IntLike, TextLike, TimeLike
 from bankd.client.toolkit.arguments import flag, moment, money, one_of, page_start, start_of_day, whole
 from bankd.client.toolkit.periods import time_zone
@@ -38,7 +38,6 @@ from bankd.errors import (
     AccountTaken,
     BankError,
     IdConflict,
-    Unavailable,
 )
 from bankd.types import (
     BALANCE_MAX,
@@ -119,8 +118,7 @@ class AccountOperations(Client, Protocol):
           InvalidArgument: a request is invalid. `metadata["row"]` is its number, counted from 0. Nothing was sent.
         """
         batches = list(openings(requests, self._driver.make_id))
-        results = await send_many(self, batches, timeout_s, PACE)
-        return results + [Unavailable(NOT_SENT)] * (len(batches) - len(results))
+        return await send_many(self, batches, timeout_s, PACE)
 
     async def update_account(
         self,

@@ -167,8 +167,11 @@ class BankOperations(Client, Protocol):
         """Make many transfers, and return one result for each, in order. A failure is in its `Transfer.error`.
 
         The transfers travel in requests of `batch_size`, several requests at a time. Each request has `timeout_s`
-        seconds. The transfers of one request take effect in order, but a retried request may come after a later one.
-        With value dates or labels, a request has at most 1,000 transfers.
+        seconds. With value dates or labels, a request has at most 1,000 transfers.
+
+        The transfers take effect in order, unless an overloaded node refuses one request and takes the next. Once a
+        request times out or reaches no leader, no other is sent, or sent again. The transfers that were never sent fail
+        with `Unavailable` and the reason "NOT_SENT". Repeat the call with the same ids.
 
         Raises:
           InvalidArgument: a transfer is invalid. `metadata["row"]` is its number, counted from 0. If `transfers` is a
@@ -208,9 +211,8 @@ class BankOperations(Client, Protocol):
 
         All rows are checked before the first is sent, and the async client lets no other task run meanwhile. The rows
         travel in requests of `batch_size`, which may be up to 8,192. Several requests run at a time, and each has
-        `timeout_s` seconds. The rows of one request take effect in order, but a retried request may come after a later
-        one. If a request fails as a whole, no further requests start. The rows of failed and unsent requests are
-        `undecided`.
+        `timeout_s` seconds. The rows keep their order as in `transfer_many`. If a request fails as a whole, no further
+        requests start. The rows of failed and unsent requests are `undecided`.
 
         Raises:
           TypeError: a value is missing or has another type, such as a float or a Decimal as an amount, or a number as

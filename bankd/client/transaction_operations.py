@@ -90,8 +90,8 @@ class TransactionOperations(Client, Protocol):
         """Make many transactions, and return one result for each, in order. A failure is in its `Transaction.error`.
 
         They travel in requests of at most `batch_size` legs (1 to 1,024), several requests at a time. A transaction
-        with more legs has a request of its own. Each request has `timeout_s` seconds. The transactions of one request
-        take effect in order, but a retried request may come after a later one.
+        with more legs has a request of its own. Each request has `timeout_s` seconds. They keep their order as in
+        `transfer_many`, and so the call stops sending when a request times out or reaches no leader.
 
         Raises:
           InvalidArgument: a transaction is invalid. `metadata["row"]` is its number, counted from 0. If `requests` is a

@@ -9,13 +9,15 @@ request fails only if it gets no such answer.
 
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain
 from typing import Any, ClassVar, Final, NamedTuple, Protocol, Self
 
 import attrs
 
-from bankd.client.core.pending import ClientCall, Pending
+from bankd.client.core.pending import BulkCall, ClientCall, Pending
+from bankd.client.toolkit.answers import NOT_SENT
 from bankd.client.toolkit.tokens import Token
-from bankd.errors import BankError, InvalidArgument, Refusal
+from bankd.errors import BankError, InvalidArgument, Refusal, Unavailable
 from bankd.wire.frames import FLAG_PIPELINED
 from bankd.wire.methods import Method
 
@@ -27,7 +29,7 @@ class Pace(NamedTuple):
 
     ahead_max: int = BATCHES_AHEAD_MAX  # the most requests in flight
     written_together: int = 1  # requests per write to the socket; writing a small request costs more than building it
-    stops_at_failure: bool = False  # once a request has failed as a whole, no further one starts
+    stops_at_failure: bool = False  # No request starts after one has failed as a whole, even if it has failed for good.
 
 
 USUAL_PACE: Final = Pace()
@@ -112,10 +114,13 @@ async def send_batches[T](
     """Send batches, several at a time, and return the results of their writes in order.
 
     Each batch takes its timeout from `limits_s`. The timeout starts when the batch is drawn from `batches`. Batches
-    that are not started, because another one has failed, have no results.
+    that are not started, because another one has failed (`BulkCall`), fail with NOT_SENT.
     """
     results: list[T] = []
     in_flight: deque[tuple[Batch[T], Pending[list[T]]]] = deque()
+    bulk = BulkCall()
+    unsent: list[Batch[T]] = []
+    remaining = iter(batches)
 
     async def finish_first() -> bool:
         """Wait for the oldest batch, and return whether further ones may start."""
@@ -127,11 +132,17 @@ async def send_batches[T](
         return pending.error is None or not pace.stops_at_failure
 
     try:
-        for count, batch in enumerate(batches, 1):
+        for count, batch in enumerate(remaining, 1):
+            if bulk.is_stopped:
+                unsent.append(batch)
+                break
             call = batch.call()
             if count > 1:  # This batch must not overtake one that the leader holds back to look up old ids.
                 call = call._replace(flags=call.flags | FLAG_PIPELINED)
-            in_flight.append((batch, sender.submit(call, next(limits_s))))
+            pending = sender.submit(call, next(limits_s))
+            in_flight.append((batch, pending))
+            pending.bulk = bulk
+            bulk.note_end(pending.error)
             if count % pace.written_together == 0:
                 sender.flush()
             if len(in_flight) == pace.ahead_max and not await finish_first():
@@ -141,4 +152,6 @@ async def send_batches[T](
     except BaseException:
         sender.cancel([pending for _batch, pending in in_flight])
         raise
+    for batch in chain(unsent, remaining):
+        results += batch.failed(Unavailable(NOT_SENT))
     return results

@@ -5,7 +5,7 @@ import pytest
 
 from bankd.client.core import calls, cluster_calls
 from bankd.client.core.connection import CONNECT_S_MAX, ConnectionState
-from bankd.client.core.pending import Request
+from bankd.client.core.pending import BulkCall, ClientCall, Request
 from bankd.client.retry import RetryPolicy
 from bankd.errors import (
     BankError,
@@ -20,6 +20,7 @@ from bankd.errors import (
 )
 from bankd.types import TransferStatus
 from bankd.wire.frames import FrameKind
+from bankd.wire.methods import Method
 from tests.client.table import NO_LEADER, Table, leader_is, tx_ids
 
 BUSY = Refusal(Code.RESOURCE_EXHAUSTED, "TOO_MANY_CALLS", "busy", retryable=True, retry_after_ms=500)
@@ -511,3 +512,20 @@ def test_each_caller_of_a_refused_batch_gets_an_exception_of_its_own(reason, cod
     first, second = (row.error for row in rows)
     assert isinstance(first, kind)
     assert first is not second
+
+
+@pytest.mark.parametrize("is_sent", [True, False], ids=["sent", "waiting for its retry"])
+def test_no_request_of_a_bulk_call_is_sent_again_after_another_has_timed_out(is_sent):  # K68
+    table, bulk = Table.of("n1:1"), BulkCall()
+    call = ClientCall(Method.SUBMIT_TRANSFERS, b"", bytes, write=True)
+    first, second = (table.core.submit(call, table.now + timeout_s, table.now) for timeout_s in (0.5, 60))
+    first.bulk = second.bulk = bulk
+    node = table.greet()
+    _, frame = table.sent(node)
+    busy = Refusal(Code.RESOURCE_EXHAUSTED, "OVERLOADED", "busy", retryable=True, retry_after_ms=30_000)
+    if not is_sent:
+        table.core.refused(node, frame.call_id, busy, table.now)
+    table.advance(0.6)
+    assert (first.error.reason, second.done) == ("OUTCOME_UNKNOWN", not is_sent)
+    table.break_off(node)
+    assert second.error.reason == ("OUTCOME_UNKNOWN" if is_sent else "NOT_SENT")

@@ -175,6 +175,24 @@ async def test_a_job_keeps_its_order_when_its_first_batches_time_out(world, monk
         assert all(await bank.transfer_many(rows, batch_size=OLD + 1, timeout_s=60))
 
 
+@pytest.mark.parametrize("kill_after_s", [2.9, 3.1, 4.0])
+@with_small_files
+async def test_a_job_sends_nothing_after_a_batch_that_has_timed_out_and_dies_with_the_leader(
+    world, monkeypatch, kill_after_s
+):
+    async def kill_leader():
+        await trio.sleep(kill_after_s)
+        await world.crash(leader)
+
+    leader = await start_with_old_transfers(world, monkeypatch)
+    rows = [*TRANSFERS, PAY_IN, *new_payments(7 * (OLD + 1)), PAY_OUT]
+    async with client_of(world, world.hosts[leader]) as bank, trio.open_nursery() as nursery:
+        nursery.start_soon(kill_leader)
+        first_run = await bank.transfer_many(iter(rows), batch_size=OLD + 1, timeout_s=3)
+        assert (len(first_run), first_run[-1].tx_id, first_run[-1].error.reason) == (len(rows), "out", "NOT_SENT")
+        assert all(await bank.transfer_many(rows, batch_size=OLD + 1, timeout_s=60))
+
+
 @with_small_files
 async def test_a_job_keeps_its_order_when_its_client_finds_a_new_leader(world, monkeypatch):
     leader = await start_with_old_transfers(world, monkeypatch)

@@ -12,8 +12,7 @@ from typing import Final
 from bankd.client.core.columns.batches import Answer
 from bankd.client.core.transfers import TransferBatch
 from bankd.client.results import Transfer
-from bankd.client.toolkit.answers import NOT_SENT
-from bankd.errors import BankError, Unavailable
+from bankd.errors import BankError
 from bankd.types import Reason, TransferStatus
 from bankd.values.json_result import Json, json_result
 
@@ -34,9 +33,8 @@ class TransferResults:
     """
 
     def __init__(self, batches: Sequence[TransferBatch], answers: Sequence[Answer]) -> None:
-        """The batches that were not sent are the last ones, and have no answer."""
         self._batches = batches
-        self._answers = [*answers, *[Unavailable(NOT_SENT)] * (len(batches) - len(answers))]
+        self._answers = answers
 
     def __len__(self) -> int:
         return sum([len(batch.command) for batch in self._batches])
