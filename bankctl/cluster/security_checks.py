@@ -85,9 +85,10 @@ def _certificates(view: ClusterView, nodes: NodeSecurity) -> Iterator[Check]:
 def _revocations(view: ClusterView, nodes: NodeSecurity) -> Iterator[Check]:
     """Report if a token that one node has revoked may still work on another one."""
     risk, advice = "so a revoked token may still work", "copy the newest auth.tokens to all nodes"
+    strangers = [one.name for one in view.nodes if one.error and one.error.reason == Reason.UNAUTHENTICATED]
     if outdated := [name for name, security in nodes if security.callers_outdated]:
         yield Check("callers", False, f"{', '.join(outdated)} could not load auth.tokens, {risk}: {_SEE_LOG}")
-    elif strangers := [one.name for one in view.nodes if one.error and one.error.reason == Reason.UNAUTHENTICATED]:
+    elif strangers and any(security.auth == AuthMode.REQUIRED for _, security in nodes):  # The caller has a token.
         cause = f"{_with_verb(strangers, 'refuse')} this caller, whom the other nodes accept"
         yield Check("callers", True, f"{cause}, {risk}: {advice}", warns=True)
     elif groups := _differing([(name, security.callers) for name, security in nodes]):

@@ -6,6 +6,7 @@ from bankctl.cluster import status as commands
 from bankctl.cluster import top
 from bankd.errors import Code, Exit, Refusal
 from bankd.server.auth.roles import PERMISSION_DENIED
+from bankd.status import SecurityStatus
 from tests.bankctl.harness import ask
 from tests.client.fake_server import Answer, FakeBank, Refuse
 
@@ -42,11 +43,15 @@ def test_refusal_hides_no_fault_that_other_nodes_show(cluster, command):
     assert ask(cluster, command).exit is Exit.UNHEALTHY
 
 
-def test_health_says_that_a_node_which_alone_refuses_the_caller_may_accept_a_revoked_token(cluster):
+@pytest.mark.parametrize("auth", ["required", "optional"])
+def test_health_says_that_a_node_which_alone_refuses_the_caller_may_accept_a_revoked_token(cluster, auth):
+    """If the other nodes need no token, the caller may simply have given none."""
+    for server in cluster:
+        server.security = SecurityStatus("require", auth, False, (), 0, "aa")
     cluster[2].valid_tokens = {b"bank_other"}
     ran = ask(cluster, "cluster health")
-    assert "n3 refuses this caller, whom the other nodes accept, so a revoked token may still work" in ran.err
-    assert "--token-file" not in ran.err
+    advice = "n3 refuses this caller, whom the other nodes accept, so a revoked token may still work"
+    assert (advice in ran.err, "--token-file" in ran.err) == (auth == "required", auth == "optional")
 
 
 def test_backup_asks_no_node_again_that_has_refused_the_caller(cluster, tmp_path):
