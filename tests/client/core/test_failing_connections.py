@@ -90,7 +90,7 @@ def test_damaged_greeting_is_not_waited_for():
     assert connection.state is ConnectionState.CLOSED
 
 
-@pytest.mark.parametrize(("timeout_s", "waited_s"), [(2.0, GREETING_S_MAX), (60.0, LONG_GREETING_S_MAX)])
+@pytest.mark.parametrize(("timeout_s", "waited_s"), [(2.0, GREETING_S_MAX), (12.0, 8.0), (60.0, LONG_GREETING_S_MAX)])
 def test_node_that_does_not_greet_for_long_is_tried_again(timeout_s, waited_s):
     table = Table.of("n1:1")
     table.balance(timeout_s=60.0)
