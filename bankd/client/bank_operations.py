@@ -169,9 +169,10 @@ class BankOperations(Client, Protocol):
         The transfers travel in requests of `batch_size`, several requests at a time. Each request has `timeout_s`
         seconds. With value dates or labels, a request has at most 1,000 transfers.
 
-        The transfers take effect in order, unless an overloaded node refuses one request and takes the next. Once a
+        The transfers take effect in order, unless a node refuses one request and takes the next, or shuts down. Once a
         request times out or reaches no leader, no other is sent, or sent again. The transfers that were never sent fail
-        with `Unavailable` and the reason "NOT_SENT". Repeat the call with the same ids.
+        with `Unavailable` and the reason "NOT_SENT", so an iterator is still read to its end. Repeat the call with the
+        same ids.
 
         Raises:
           InvalidArgument: a transfer is invalid. `metadata["row"]` is its number, counted from 0. If `transfers` is a

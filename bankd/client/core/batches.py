@@ -141,7 +141,7 @@ async def send_batches[T](
                 call = call._replace(flags=call.flags | FLAG_PIPELINED)
             pending = sender.submit(call, next(limits_s))
             in_flight.append((batch, pending))
-            pending.bulk = bulk
+            pending.bulk = None if isinstance(batches, Sequence) and len(batches) == 1 else bulk
             bulk.note_end(pending.error)
             if count % pace.written_together == 0:
                 sender.flush()

@@ -16,7 +16,7 @@ from typing import Final
 import attrs
 
 from bankd.client.core.retry_state import RetryState
-from bankd.client.toolkit.answers import without_row_number
+from bankd.client.toolkit.answers import NOT_SENT, without_row_number
 from bankd.errors import (
     BankError,
     BankReplaced,
@@ -157,6 +157,13 @@ def lock_timeout(connections: int) -> DeadlineExceeded:
 def unreachable(failure: Refusal | None) -> Refusal:
     """Return the refusal that says why no node could be reached."""
     return failure or Refusal(Code.UNAVAILABLE, "NO_ENDPOINT", "no endpoint could be reached", retryable=True)
+
+
+def cut_off_error(request: RetryState, idempotency_key: str) -> BankError:
+    """Return the error of a request that gets no further try, because another one of its bulk call has failed."""
+    if request.refusal is None and request.outcome_unknown:
+        return outcome_unknown(idempotency_key, f"an earlier request of this call has failed: {SEND_AGAIN}")
+    return final_error(request.refusal or NOT_SENT)(request, idempotency_key)
 
 
 def closed_error(request: RetryState | None, idempotency_key: str) -> BankError:

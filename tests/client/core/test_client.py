@@ -528,4 +528,5 @@ def test_no_request_of_a_bulk_call_is_sent_again_after_another_has_timed_out(is_
     table.advance(0.6)
     assert (first.error.reason, second.done) == ("OUTCOME_UNKNOWN", not is_sent)
     table.break_off(node)
-    assert second.error.reason == ("OUTCOME_UNKNOWN" if is_sent else "NOT_SENT")
+    assert second.error.reason == ("OUTCOME_UNKNOWN" if is_sent else "OVERLOADED")
+    assert "not sent" not in str(second.error)

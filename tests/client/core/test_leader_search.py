@@ -7,9 +7,9 @@ from bankd.client.core.connection import ConnectionState
 from bankd.client.core.dialer import HEAD_START_S_MIN
 from bankd.client.core.endpoints import HOPS_MAX
 from bankd.client.core.leader_search import LEADER_SOUGHT_EVERY_S
-from bankd.client.core.pending import ClientCall
+from bankd.client.core.pending import BulkCall, ClientCall
 from bankd.core.replica import refusals
-from bankd.wire.frames import FLAG_HOPPED, FLAG_PIPELINED, FrameKind, encode_frame
+from bankd.wire.frames import FLAG_HOPPED, FrameKind, encode_frame
 from bankd.wire.methods import Method
 from tests.client.table import Table
 
@@ -141,10 +141,11 @@ def test_the_token_goes_to_no_other_machine_in_plain_text():
 
 
 def waiting_probe():
-    """Return a client whose probe has found the leader while a later batch of a bulk call waits for its retry."""
+    """Return a client whose probe has found the leader while a batch of a bulk call waits for its retry."""
     table, follower = probing_the_leader()
-    batch = ClientCall(Method.SUBMIT_TRANSFERS, b"", bytes, write=True, flags=FLAG_PIPELINED)
+    batch = ClientCall(Method.SUBMIT_TRANSFERS, b"", bytes, write=True)
     pending = table.core.submit(batch, table.now + 60, table.now)
+    pending.bulk = BulkCall()
     [frame] = table.sent(follower)
     table.core.refused(follower, frame.call_id, attrs.evolve(refusals.overloaded(), retry_after_ms=30_000), table.now)
     return table, follower, table.greet(**N2_LEADS), pending
