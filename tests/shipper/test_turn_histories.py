@@ -67,6 +67,7 @@ def test_shipper_that_another_one_overtakes_while_it_compares_begins_no_second_t
 
 
 @pytest.mark.seeds
+@pytest.mark.nightly
 def test_further_turns_lose_no_payment(monkeypatch):
     store_bases_often(monkeypatch)
     run_seeds(run_history, range(9, 60))

@@ -143,6 +143,7 @@ def test_order_is_accepted_only_if_a_bank_answers_so_and_real_time_allows_it() -
 
 
 @pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("operation", [OutcomeOf(TxId("t0-0"), LINEARIZABLE), Balance(AccountId("a1"), LINEARIZABLE)])
 def test_answer_that_takes_back_another_is_found_in_a_history_of_any_size(operation: OutcomeOf | Balance) -> None:
     records = concurrent_history(0, 1_000, Workload(clients=30, unknown=0.2, reads=0.1, resolved=0.0))

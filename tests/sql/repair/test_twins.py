@@ -175,6 +175,7 @@ def test_each_order_that_ends_differently_is_listed(app):
 
 
 @pytest.mark.seeds
+@pytest.mark.nightly
 @once
 def test_each_order_that_ends_differently_is_listed_in_many_histories(app):
     compare(app, range(3, 25))
