@@ -29,7 +29,7 @@ class Pace(NamedTuple):
 
     ahead_max: int = BATCHES_AHEAD_MAX  # the most requests in flight
     written_together: int = 1  # requests per write to the socket; writing a small request costs more than building it
-    stops_at_failure: bool = False  # No request starts after one has failed as a whole, even if it has failed for good.
+    stops_at_failure: bool = False  # No request starts after one has failed as a whole, even if no retry could help it.
 
 
 USUAL_PACE: Final = Pace()
@@ -119,7 +119,7 @@ async def send_batches[T](
     results: list[T] = []
     in_flight: deque[tuple[Batch[T], Pending[list[T]]]] = deque()
     bulk = BulkCall()
-    unsent: list[Batch[T]] = []
+    is_single = isinstance(batches, Sequence) and len(batches) == 1
     remaining = iter(batches)
 
     async def finish_first() -> bool:
@@ -134,14 +134,14 @@ async def send_batches[T](
     try:
         for count, batch in enumerate(remaining, 1):
             if bulk.is_stopped:
-                unsent.append(batch)
+                remaining = chain([batch], remaining)
                 break
             call = batch.call()
             if count > 1:  # This batch must not overtake one that the leader holds back to look up old ids.
                 call = call._replace(flags=call.flags | FLAG_PIPELINED)
             pending = sender.submit(call, next(limits_s))
             in_flight.append((batch, pending))
-            pending.bulk = None if isinstance(batches, Sequence) and len(batches) == 1 else bulk
+            pending.bulk = None if is_single else bulk
             bulk.note_end(pending.error)
             if count % pace.written_together == 0:
                 sender.flush()
@@ -152,6 +152,6 @@ async def send_batches[T](
     except BaseException:
         sender.cancel([pending for _batch, pending in in_flight])
         raise
-    for batch in chain(unsent, remaining):
+    for batch in remaining:
         results += batch.failed(Unavailable(NOT_SENT))
     return results

@@ -162,7 +162,7 @@ def unreachable(failure: Refusal | None) -> Refusal:
 def cut_off_error(request: RetryState, idempotency_key: str) -> BankError:
     """Return the error of a request that gets no further try, because another one of its bulk call has failed."""
     if request.refusal is None and request.outcome_unknown:
-        return outcome_unknown(idempotency_key, f"an earlier request of this call has failed: {SEND_AGAIN}")
+        return outcome_unknown(idempotency_key, f"another request of this call has failed: {SEND_AGAIN}")
     return final_error(request.refusal or NOT_SENT)(request, idempotency_key)
 
 

@@ -26,6 +26,7 @@ See docs/reference/rules.md for K68.
 
 from collections import Counter, deque
 from collections.abc import Callable, Sequence
+from functools import cache
 from itertools import chain
 from typing import Final, Protocol
 
@@ -112,6 +113,7 @@ class HeldWrites:
         if not (in_doubt or self._held):
             return passed + calls
         held_bytes = None  # It is added up only if a write must be held.
+        has_too_many_late = cache(self._has_too_many_late)  # It scans all late writes, and the loop adds none.
         for call in calls:
             pending = ids_by_payment(call.command, in_doubt) if in_doubt else []
             if not pending and not (call.is_pipelined and self._senders[call.sender]):
@@ -120,7 +122,7 @@ class HeldWrites:
             held_bytes = held_bytes or sum([held.size_bytes for held in self._held if held.call.reply_to is not None])
             if call.is_bundle and (len(pending) > BUNDLE_IDS_MAX or len(self._held) >= SHARE_IDS):
                 answer(call.reply_to, refusals.bundle_has_old_ids())  # Its other callers must not wait.
-            elif held_bytes > HELD_BYTES_MAX or self._has_too_many_late(call.sender):
+            elif held_bytes > HELD_BYTES_MAX or has_too_many_late(call.sender):
                 answer(call.reply_to, refusals.overloaded())
             else:
                 held_bytes += self._hold(call, spilled, pending).size_bytes
