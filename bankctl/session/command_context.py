@@ -22,6 +22,7 @@ from bankctl.parsing.invocation import Invocation
 from bankctl.printing.output import Host, Listing, Printer, Record
 from bankctl.session import contexts
 from bankctl.session.contexts import Target
+from bankd.base.system.file_errors import open_secret
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX
 from bankd.errors import WAITING_REASONS, BankError, Code, Exit, NotAllowed, OutcomeUnknown
 from bankd.types import LINEARIZABLE, ReadMode
@@ -295,7 +296,7 @@ def read_token(path: str, host: Host) -> str:
     if path.startswith(TOKEN_START):  # not shown: error messages end up in logs
         raise ValueError(f"--token-file takes the name of a file, and was given a token (put it into {TOKEN_VARIABLE})")
     try:
-        with contexts.open_private(path) as file:
+        with open_secret(path) as file:
             return parse_token(file.read(TOKEN_LINE_CHARS_MAX), path)
     except OSError as error:
         raise ValueError(f"{path} cannot be read: {error.strerror}") from None

@@ -5,21 +5,19 @@ and is refused if all users can read it. For certificates and keys, the file sto
 """
 
 import os
-import sys
 from collections.abc import Mapping, Set
 from pathlib import Path
-from typing import Final, TextIO
+from typing import Final
 
 import attrs
 from attrs.validators import deep_iterable, instance_of
 
 from bankctl.errors import usage
-from bankd.base.text.shell import shell_command
+from bankd.base.system.file_errors import open_secret
 from bankd.errors import FileUnusable
 
 FILE: Final = Path("bankctl", "contexts.json")
 DEFAULT: Final = "default"  # the built-in context, which uses only flags, environment variables and their defaults
-READ_ONLY_REMEDY: Final = "give it the mode 0400 or 0440; for a secret of Kubernetes, set defaultMode and fsGroup"
 IDENTITY: Final = frozenset({"certificate", "key", "token"})  # fields of a Target that say who you are
 
 
@@ -74,27 +72,13 @@ class Contexts:
         return self.targets[name]
 
 
-def open_private(path: str | Path) -> TextIO:
-    """Open a file that holds a secret. Its group may read it: that is how a pod gets the secrets of Kubernetes.
-
-    Raises OSError, or ValueError: users outside its group have access to it.
-    """
-    file = open(path, encoding="utf-8")  # noqa: SIM115  # for the caller
-    # Windows has access lists instead of modes, and reports every file as readable by all.
-    if sys.platform != "win32" and os.fstat(file.fileno()).st_mode & 0o007:
-        file.close()
-        remedy = shell_command("chmod 600", path) if os.access(path, os.W_OK) else READ_ONLY_REMEDY
-        raise ValueError(f"{path} can be read by others ({remedy})")
-    return file
-
-
 def load(environ: Mapping[str, str]) -> Contexts:
     """Return the saved contexts. Raises CommandFailed (usage): the file cannot be used."""
     path = _path(environ)
     if path is None:
         return Contexts()
     try:
-        with open_private(path) as file:
+        with open_secret(path) as file:
             import json
 
             document = json.load(file)

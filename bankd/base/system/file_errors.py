@@ -2,15 +2,18 @@
 
 import errno
 import os
+import sys
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import Final, TextIO
 
 from bankd.base.system.os_files import free_inodes
+from bankd.base.text.shell import shell_command
 from bankd.base.text.units import byte_size
 from bankd.errors import FileUnusable
 
 CHECK_PATH: Final = "check the path"
+READ_ONLY_REMEDY: Final = "give it the mode 0400 or 0440; for a secret of Kubernetes, set defaultMode and fsGroup"
 
 _REMEDIES: Final = {
     **dict.fromkeys((errno.EACCES, errno.EPERM), "check its owner and its mode"),
@@ -74,3 +77,17 @@ def read_small_file(path: Path, bytes_max: int, if_missing: str = CHECK_PATH) ->
             f"{path} is larger than the limit of {byte_size(bytes_max)} (check that it is the right file)"
         )
     return content
+
+
+def open_secret(path: str | Path) -> TextIO:
+    """Open a file that holds a secret. Its group may read it: that is how a pod gets the secrets of Kubernetes.
+
+    Raises OSError, or ValueError: users outside its group have access to it.
+    """
+    file = open(path, encoding="utf-8")  # noqa: SIM115  # for the caller
+    # Windows has access lists instead of modes, and reports every file as readable by all.
+    if sys.platform != "win32" and os.fstat(file.fileno()).st_mode & 0o007:
+        file.close()
+        remedy = shell_command("chmod 600", path) if os.access(path, os.W_OK) else READ_ONLY_REMEDY
+        raise ValueError(f"{path} can be read by others ({remedy})")
+    return file
