@@ -4,7 +4,6 @@ operations.py defines the operations, and this module makes plain ASGI endpoints
 would accept unknown parameters and repeated fields, and would parse a body before the caller is known.
 """
 
-import json
 from contextlib import suppress
 from typing import Any, Final
 
@@ -19,6 +18,7 @@ from starlette.types import Receive, Scope, Send
 
 from bankd.client import Account, AccountsPage, BalanceSum, BankClient, Sums
 from bankd.client.toolkit.answers import is_repeated
+from bankd.client.toolkit.http_json import add_row_fields, encode_json
 from bankd.client.toolkit.tokens import Token
 from bankd.errors import BankError, Code, Refusal, without_tokens
 from bankd.values.json_result import Json, attributes_json
@@ -31,12 +31,6 @@ from bankd.web.places import LONG_POLLS, while_connected
 from bankd.web.problems import invalid, problem, status_of
 
 _REPEATABLE: Final = frozenset({"labels", "statuses", "kinds", "state"})  # parameters of a query
-# The response fields in which `_complete_rows` looks for rows. It must skip fields such as `labels`, where a user may
-# have chosen a key such as "status".
-_WITH_ROWS: Final = frozenset(
-    {"changes", "holds", "legs", "lines", "parts", "payments", "results", "rows", "transfer", "transfers"}
-)
-_encode: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
 
 
 def add_routes(app: Starlette) -> None:
@@ -166,17 +160,17 @@ async def _recorded_refusal(bank: BankClient, error: BankError, key: str | None)
         with suppress(BankError):  # The refusal is reported even if this read fails.
             if (recorded := await bank.get_transaction(key)) is not None:
                 extra_fields["transaction"] = recorded.to_dict()
-                _complete_rows(extra_fields["transaction"])
+                add_row_fields(extra_fields["transaction"])
     return extra_fields
 
 
 def _to_json(operation: Operation, query: Query, result: Any) -> bytes:
     answer = result if isinstance(result, dict) else result.to_dict()
-    _complete_rows(answer)
+    add_row_fields(answer)
     _complete_balances(answer, result)
     if operation.is_list:
         answer["next"] = next_of(operation.path, query, result)
-    return f"{_encode(answer)}\n".encode()
+    return f"{encode_json(answer)}\n".encode()
 
 
 def _complete_balances(answer: Any, result: object) -> None:
@@ -192,17 +186,3 @@ def _complete_balances(answer: Any, result: object) -> None:
         case Sums():
             for fields, total in zip(answer["sums"], result.sums, strict=True):
                 _complete_balances(fields, total)
-
-
-def _complete_rows(answer: object) -> None:
-    """Add `ok`, `source` and `target` to each row in an answer, at any depth. `to_dict` does not include them."""
-    if isinstance(answer, list):
-        for item in answer:
-            _complete_rows(item)
-    elif isinstance(answer, dict):
-        if "status" in answer:
-            answer["ok"] = answer["status"] == "COMMITTED_OK"
-        if "to" in answer:
-            answer["source"], answer["target"] = answer["from"], answer["to"]
-        for name in _WITH_ROWS.intersection(answer):
-            _complete_rows(answer[name])
