@@ -9,7 +9,7 @@ COPY bankd /src/bankd
 COPY bankctl /src/bankctl
 RUN python3 -m venv /opt/bank-cluster \
     && /opt/bank-cluster/bin/pip install --no-cache-dir --constraint /src/constraints.txt \
-        "/src[otel,parquet,s3,tls,web,xlsx]" \
+        "/src[otel,parquet,s3,tls,web,webhooks,xlsx]" \
     && /opt/bank-cluster/bin/pip uninstall --yes pip
 
 FROM python

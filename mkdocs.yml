@@ -53,6 +53,7 @@ nav:
       - Your own database: docs/guide/database.md
       - Test your code: docs/guide/testing.md
       - HTTP API: docs/guide/http.md
+      - Webhooks: docs/guide/webhooks.md
       - gRPC: docs/guide/grpc.md
   - Recipes:
       - Payments: docs/recipes/payments.md

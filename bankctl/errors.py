@@ -23,7 +23,11 @@ from bankd.errors import BankError, Code, Exit, FileUnusable, NodeError, Refusal
 from bankd.types import DEFAULT_CURRENCY, REVERSALS_MAX
 
 NOTHING_CHANGED: Final = "nothing was changed"
-EXTRAS: Final = {"parquet": "pyarrow", "xlsx": "openpyxl"}  # the package that each extra installs
+EXTRAS: Final = {  # the packages that each extra installs
+    "parquet": ("pyarrow",),
+    "webhooks": ("httpx2", "standardwebhooks"),
+    "xlsx": ("openpyxl",),
+}
 
 
 @attrs.frozen
@@ -104,9 +108,9 @@ def needing_extra(extra: str, what: str) -> Iterator[None]:
     try:
         yield
     except ModuleNotFoundError as error:
-        if (error.name or "").partition(".")[0] != EXTRAS[extra]:
+        if (package := (error.name or "").partition(".")[0]) not in EXTRAS[extra]:
             raise
-        raise usage(f"{what} needs the package {EXTRAS[extra]}", install_command(extra)) from None
+        raise usage(f"{what} needs the package {package}", install_command(extra)) from None
 
 
 # Subclasses come first, because the first matching class gives the exit code.
@@ -261,7 +265,7 @@ def message_of(error: BankError, exponent: int | None = None, funds_are: str = "
 def hint_of(error: BankError, code: Exit, noun: str, *, has_written: bool) -> str:
     """Return what the user should do next, or "". `noun` names what was sent, such as "transfer"."""
     tx_id = error.metadata.get("client_tx_id", "")
-    if isinstance(error, errors.NotAllowed) and "advice" in error.metadata:  # from `cluster health`
+    if isinstance(error, errors.NotAllowed) and "advice" in error.metadata:  # from `cluster health` or `webhook`
         return error.metadata["advice"]
     if "id_prefix" in error.metadata:  # The caller may use only ids with this prefix.
         return "begin your own ids with that prefix, and give --id-prefix for the ids that bankctl generates"

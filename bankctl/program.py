@@ -9,7 +9,7 @@ _SECTIONS: Final = {
     "everyday": ("balance", "transfer", "history", "status", "reverse", "account"),
     "more ways to pay": ("submit", "hold", "spend", "waterfall", "batch", "currency"),
     "finance": ("statement", "report", "reconcile", "period", "seal", "export", "watch"),
-    "operations": ("cluster", "backup", "snapshot", "audit", "bench"),
+    "operations": ("cluster", "backup", "snapshot", "webhook", "audit", "bench"),
     "this program": ("context", "completion", "version"),
 }
 
@@ -30,6 +30,8 @@ _GUESSES_BY_COMMAND: Final = {
     "cluster remove-node": ("cluster remove", "cluster leave"),
     "snapshot save": ("backup create", "snapshot create"),
     "backup check": ("backup status", "backup verify"),
+    "webhook add": ("webhook create",),
+    "webhook run": ("webhook start",),
     "context add": ("login", "config"),
     "batch --batch-id with the same name": ("batch --run",),  # Without the name, a paid file would be paid again.
     "batch --keep-dates": ("batch --keep-days",),

@@ -44,6 +44,7 @@ from bankd.node_errors import (
     NodeRemoved,
     OutOfMemory,
     UnknownEntryVersion,
+    WebhookStopped,
 )
 from bankd.node_errors import MustInstall as MustInstall
 from bankd.node_errors import MustJoin as MustJoin
@@ -68,7 +69,7 @@ __all__ = [
     "NodeRemoved", "NotATransfer", "NotAllowed", "NotFound", "OtherLegRefused", "OutOfMemory", "OutcomeUnknown",
     "Overloaded", "PeriodClosed", "PeriodNotOver", "Refusal", "SnapshotNotFound", "SourcesClosed", "TooManyCurrencies",
     "TooManyHoldExtensions", "TooManyHoldParts", "TooManyHolds", "TooManyLabels", "TransferNotFound", "TransferRefused",
-    "Unavailable", "UnknownCurrency", "UnknownEntryVersion", "VelocityExceeded",
+    "Unavailable", "UnknownCurrency", "UnknownEntryVersion", "VelocityExceeded", "WebhookStopped",
 ]  # fmt: skip
 
 _IDS_OF_WRITES: Final = ("client_tx_id", "request_id")  # keys of metadata

@@ -263,6 +263,7 @@ class Reason(StrEnum):
     NO_BACKUP = auto()
     OUT_OF_MEMORY = auto()
     REMOVED = auto()
+    WEBHOOK_STOPPED = auto()
 
     @property
     def status(self) -> TransferStatus:

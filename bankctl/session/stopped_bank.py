@@ -14,7 +14,8 @@ from bankctl.printing.output import Printer
 from bankd.types import Stale
 
 # These commands write without --tx-id and --dry-run, or read the log and the files, which never waits for the archive.
-_OTHER_GROUPS: Final = ("backup", "bench", "snapshot")
+# A webhook must not send a write that the archive lacks.
+_OTHER_GROUPS: Final = ("backup", "bench", "snapshot", "webhook")
 _CLUSTER_CHANGES: Final = ("cluster promote", "cluster transfer-leader")  # They have neither flag, and read no account.
 
 

@@ -23,6 +23,7 @@ MODULES = (
     "bankd.sql.sqlalchemy",
     "bankd.sql.django",
     "bankd.temporal",
+    "bankd.webhooks",
     "bankd.local",
     "bankd.testing",
 )

@@ -4,7 +4,7 @@ import re
 import shlex
 import time
 from codecs import BOM_UTF8
-from contextlib import chdir
+from contextlib import chdir, nullcontext
 from io import BytesIO
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -26,6 +26,7 @@ from tests.bankctl.harness import COMMANDS, bankctl, read_modes
 from tests.bankctl.helpers import with_and_without
 from tests.base.terminal.terminals import Window
 from tests.client.fake_server import FakeServer
+from tests.webhooks.receivers import receiving
 
 pytestmark = pytest.mark.slow
 
@@ -51,6 +52,7 @@ FILES = {
 }
 ANN = "--account ann --month 2023-11"
 BATCH = "batch --batch-id pay --expect-total any"
+ADD = "webhook add new.webhook"
 BENCH = "bench run --yes --accounts 2 --concurrency 1 --duration 10ms"
 BEFORE, AFTER = "2023-11-14T22:13:22.5", "2023-11-14T22:13:23.5"  # the transfer `first`; Tokyo's clocks are ahead
 TOKYO = "[--timezone Asia/Tokyo]"
@@ -98,6 +100,11 @@ EFFECTS = {
     "history [--currency JPY]": "first",
     "statement ann --month 2023-11 [--by value-date]": "by value date",
     "statement ann --month 2023-11 --by value-date [--at-index 3]": "second",
+    f"{ADD} --from now [--url http://localhost/a|--url http://localhost/b]": "localhost/a",
+    f"{ADD} --url http://localhost/ [--from start|--from now]": '"position": "0',
+    f"{ADD} --url http://localhost/ --from now [--type hold.expired]": "hold.expired",
+    f"{ADD} --url http://shop.example/ --from now [--allow-remote-plaintext]": "unencrypted",
+    "webhook run gone.webhook [--concurrency 101]": "from 1 to 100",
     "watch --after 2 --limit 1 [--kind currency]": "currency JPY",
     "transfer ann bob 1 [--value-date 2026-11-30]": "value date 2026-11-30",
     "transfer ann bob 1 [--label a=b]": "labels a=b",
@@ -411,6 +418,8 @@ PLAIN = [
     *("cluster top --count 1", "cluster transfer-leader", "cluster upgrade", "cluster add-node n4"),
     *("cluster promote n1", "cluster replace-node n1 n4 --yes", "cluster remove-node n1 --yes", "snapshot trigger"),
     *("snapshot save bank.snap", "snapshot show pay.csv", "audit", BENCH, "context add new", "context use saved"),
+    f"{ADD} --url http://localhost/ --from now",
+    *(f"webhook {command} gone.webhook" for command in ("run", "status", "rotate", "skip")),
     *("context list", "context remove saved", "completion bash", "version"),
 ]
 
@@ -431,6 +440,13 @@ def slept(monkeypatch):
     return slept
 
 
+def fail_webhook(receiver, environ):
+    """Make the file gone.webhook, each run of which ends at its first event."""
+    added = bankctl("webhook", "add", "gone.webhook", "--url", receiver.url, "--from", "start", environ=environ)
+    receiver.secret, receiver.answer = added.out.strip(), lambda event: 410
+    assert bankctl("webhook", "run", "gone.webhook", environ=environ).exit is Exit.UNHEALTHY
+
+
 @pytest.fixture
 def observe(slept, monkeypatch):
     """Run a line in a new folder against a new bank, and return its result and all that could be seen of it.
@@ -442,7 +458,8 @@ def observe(slept, monkeypatch):
     monkeypatch.setattr(Load, "__init__", lambda load, client, plan: plans.append(plan) or begin(load, client, plan))
 
     def observe(line, window=None):
-        with FakeServer() as server, TemporaryDirectory() as folder, chdir(folder):
+        needs_receiver = receiving() if "gone.webhook" in line else nullcontext()
+        with FakeServer() as server, TemporaryDirectory() as folder, chdir(folder), needs_receiver as receiver:
             server.bank.version -= line.startswith("cluster upgrade")
             server.refilling = "a lost disk" if line.startswith("cluster health") else ""
             server.observers = (MeshMember("n4", "h4:1", "alive", "observer", 9, 1, 5000, 400),)
@@ -471,11 +488,13 @@ def observe(slept, monkeypatch):
             environ = {"BANKCTL_ENDPOINTS": server.address, "XDG_CONFIG_HOME": folder}
             if line.startswith("context"):
                 bankctl("context", "add", "saved", environ=environ)
+            if "gone.webhook" in line:
+                fail_webhook(receiver, environ)
             del slept[:], plans[:]
             if window is not None:
                 return run(shlex.split(line), Host(BytesIO(), window.stream, window.stream, environ))
             ran = bankctl(*shlex.split(line), environ=environ)
-            files = [file.read_text(errors="replace") for file in Path().glob("*.csv")]
+            files = [file.read_text(errors="replace") for end in ("csv", "webhook") for file in Path().glob(f"*.{end}")]
             sent = f"{read_modes(server)} {server.bank.asked} sent {server.batch_rows} slept {slept} {plans}"
             return ran, "\n".join([ran.out, ran.err, *files, sent])
 
@@ -563,9 +582,10 @@ def test_a_global_flag_has_its_effect_or_a_warning(observe, server, line):
         if flag in ignored or is_switch:
             assert (ran.exit, f"warning: {flag} is ignored" in ran.err) == (plain.exit, True), flag
         else:
-            assert ran.exit is not plain.exit or f",{value}," in ran.out, flag
+            assert ran.exit is not plain.exit or f",{value}," in ran.out or "the lag is unknown" in ran.err, flag
     ran, _ = observe(f"{line} -o json")
-    assert ran.out.startswith("{") or "--output is ignored" in ran.err
+    printed = ran.err if line.startswith("webhook run") else ran.out  # It has no result, and ends with an error.
+    assert printed.startswith("{") or "--output is ignored" in ran.err
     ran, seen = observe(f"{line} --excel")
     assert seen.count("\N{BYTE ORDER MARK}") == 1 + FILES["marked.csv"].count(BOM_UTF8) or "ignored" in ran.err
 

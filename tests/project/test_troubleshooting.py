@@ -201,6 +201,7 @@ def test_the_page_knows_every_reason_for_which_a_node_ends():
         errors.MustJoin.reason,  # the same
         errors.MustRestart.reason,  # the same
         errors.FileUnusable.reason,  # of other commands
+        errors.WebhookStopped.reason,  # the same
         errors.UsageError.reason,  # of a command line, before a node starts
     }
     of_archives = {

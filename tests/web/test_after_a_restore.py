@@ -1,12 +1,7 @@
 """A bank is restored from an older backup: what its watches and its clients are told, at each door."""
 
-import json
-import os
-import socket
 import subprocess
 import sys
-from contextlib import ExitStack, contextmanager
-from http.client import parse_headers
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -20,10 +15,8 @@ from tests import ROOT
 from tests.bankctl.harness import bankctl
 from tests.client.fake_server import FakeServer
 from tests.project.pages import blocks
-from tests.waiting import wait_until
 from tests.web.checked_api import PAYMENT, api_of
 from tests.web.everyone import READERS, WRITERS
-from tests.web.server import serving
 
 
 @pytest.fixture(scope="module")
@@ -78,104 +71,6 @@ def test_bankctl_warns_and_http_has_a_field(restored):
     for api in api_of(create_app(restored.folder, **READERS)):
         assert api.get("changes", after=restored.lost)["rollback"] == told
         assert "rollback" not in api.get("changes", after=restored.kept)
-
-
-@pytest.mark.tools
-@pytest.mark.processes
-def test_the_example_of_a_webhook_stops_and_keeps_its_position(restored, tmp_path):
-    (saved := tmp_path / "webhook.position").write_text(f"{restored.lost}\n")  # as an editor would
-    with serving(tmp_path, restored.folder) as server:
-        command = [sys.executable, ROOT / "examples/webhook.py", server.url, f"{server.url}/no-receiver"]
-        environment = {**os.environ, "WEBHOOK_SECRET": "s3cret"}
-        ran = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=30)
-    assert (ran.returncode, saved.read_text()) == (1, f"{restored.lost}\n")
-    assert f"undo the changes after {restored.kept}" in ran.stderr
-
-
-@pytest.mark.tools
-@pytest.mark.processes
-def test_the_webhook_stops_at_a_position_of_another_bank(restored, tmp_path):
-    with open_bank(tmp_path / "other", shared=True) as other:
-        other.create_account("zoe")
-        (tmp_path / "webhook.position").write_text(other.list_changes(after=0).position)
-    with serving(tmp_path, restored.old_folder) as server, webhook(tmp_path, server) as (program, _):
-        assert "this is another bank, or it was restored again" in program.communicate(timeout=30)[1]
-
-
-@contextmanager
-def webhook(folder, server):
-    """Run the example. Yield its process, and a function that takes its next change and accepts it or not."""
-    with socket.create_server(("127.0.0.1", 0)) as listener, ExitStack() as connections:
-        listener.settimeout(60)
-
-        def receive(*, accept):
-            connection = connections.enter_context(listener.accept()[0])
-            with connection.makefile("rb") as request:
-                request.readline()
-                change = json.loads(request.read(int(parse_headers(request)["content-length"])))
-            if accept:
-                connection.sendall(b"HTTP/1.1 204 No Content\r\n\r\n")
-            return change["transfer"]["tx_id"] if "transfer" in change else change["account"]["account"]
-
-        url = f"http://127.0.0.1:{listener.getsockname()[1]}"
-        command = [sys.executable, ROOT / "examples/webhook.py", server.url, url]
-        environment = {**os.environ, "WEBHOOK_SECRET": "s3cret"}
-        with subprocess.Popen(command, cwd=folder, env=environment, stderr=subprocess.PIPE, text=True) as program:
-            try:
-                yield program, receive
-            finally:
-                program.kill()
-
-
-def kill_webhook_during(tx_id, folder, bank_folder):
-    """The receiver gets all changes up to this transfer, which are one page, and does not answer the last one."""
-    names = ["ann", "shop", "quiet", "kept", "lost"]
-    with serving(folder, bank_folder) as server, webhook(folder, server) as (_, receive):
-        for name in names[: names.index(tx_id) + 1]:
-            assert receive(accept=name != tx_id) == name
-
-
-@pytest.mark.tools
-@pytest.mark.processes
-def test_the_webhook_stops_if_a_restore_has_lost_the_change_that_was_in_flight(restored, tmp_path):
-    kill_webhook_during("lost", tmp_path, restored.old_folder)
-    with serving(tmp_path, restored.folder) as server:
-        for _ in range(2):  # A supervisor may start it again.
-            with webhook(tmp_path, server) as (program, _):
-                assert f"undo the changes after {restored.kept}," in program.communicate(timeout=30)[1]
-                assert program.returncode == 1
-        (tmp_path / "webhook.position").write_text(f"{restored.kept}\n")
-        with webhook(tmp_path, server) as (_, receive):
-            assert receive(accept=True) == "new"
-
-
-@pytest.mark.tools
-@pytest.mark.processes
-def test_the_webhook_repeats_the_change_that_was_in_flight_if_it_has_survived(restored, tmp_path):
-    kill_webhook_during("kept", tmp_path, restored.old_folder)
-    with serving(tmp_path, restored.folder) as server, webhook(tmp_path, server) as (_, receive):
-        assert [receive(accept=True), receive(accept=True)] == ["kept", "new"]
-
-
-@pytest.mark.tools
-@pytest.mark.processes
-def test_the_webhook_goes_on_if_a_restore_has_lost_only_entries_without_a_change(tmp_path):
-    old, new, backup = (str(tmp_path / name) for name in ("old", "new", "bank.snap"))
-    with open_bank(old, shared=True) as bank:
-        bank.create_account("ann", tx_id="ann")
-        assert bankctl("--data", old, "snapshot", "save", backup).exit is Exit.OK
-        bank.create_account("ann", tx_id="ann")  # a retry
-        [change] = bank.list_changes(after=0).changes
-        with serving(tmp_path, old) as server, webhook(tmp_path, server) as (_, receive):
-            assert receive(accept=True) == "ann"
-            saved = tmp_path / "webhook.position"
-            wait_until("nothing is in flight", lambda: " " not in saved.read_text())
-    assert saved.read_text() == change.position
-    subprocess.run([sys.executable, "-m", "bankd", "restore", backup, new], check=True, capture_output=True)
-    with open_bank(new, shared=True) as bank:
-        bank.create_account("bob")
-        with serving(tmp_path, new) as server, webhook(tmp_path, server) as (_, receive):
-            assert receive(accept=True) == "bob"
 
 
 def test_a_web_server_answers_503_and_asks_for_its_restart():

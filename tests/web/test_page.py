@@ -1,25 +1,18 @@
 """What docs/guide/http.md shows is what happens."""
 
-import hmac
 import json
-import os
 import re
-import shutil
 import subprocess
 import sys
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from threading import Thread
 
 import pytest
 from fastapi.testclient import TestClient
 
 from bankd.web import create_app
 from docs.generators.routes_table import PAGE, with_routes
-from tests import ROOT
 from tests.project.manual.examples import commands_of
 from tests.project.pages import blocks
 from tests.requirements import needs
-from tests.waiting import wait_until
 from tests.web.checked_api import without_moments
 from tests.web.everyone import WRITERS
 from tests.web.server import serving
@@ -30,36 +23,12 @@ def python_with(word):
     return code
 
 
-class Receiver(BaseHTTPRequestHandler):
-    """It first answers with each of its server's `failures`."""
-
-    def do_POST(self):
-        body = self.rfile.read(int(self.headers["content-length"]))
-        status = self.server.failures.pop() if self.server.failures else 204
-        if status == 204 and self.headers["signature-sha256"] == hmac.new(b"s3cret", body, "sha256").hexdigest():
-            self.server.changes.append(json.loads(body))
-        self.answer(status)
-
-    def do_GET(self):
-        self.answer(204)
-
-    def answer(self, status):
-        self.send_response(status)
-        self.send_header("location", "/moved")
-        self.end_headers()
-
-
 @pytest.mark.tools
 @pytest.mark.processes
-def test_the_commands_answer_as_shown_and_the_webhook_gets_each_change(tmp_path):
+def test_the_commands_answer_as_shown(tmp_path):
     needs("curl")
     (tmp_path / "my-bank").mkdir()
-    shutil.copy(ROOT / "examples" / "webhook.py", tmp_path)
-    saved = tmp_path / "webhook.position"
-    with (
-        serving(tmp_path, tmp_path / "my-bank", "--allow-writes") as server,
-        ThreadingHTTPServer(("127.0.0.1", 0), Receiver) as receiver,
-    ):
+    with serving(tmp_path, tmp_path / "my-bank", "--allow-writes") as server:
         calls = [call for call in commands_of(PAGE.read_text()) if call[0].startswith("curl ")]
         assert len(calls) == 5
         for line, shown in calls:
@@ -69,27 +38,7 @@ def test_the_commands_answer_as_shown_and_the_webhook_gets_each_change(tmp_path)
                 json.loads(shown) | {"title": ""}
             )
 
-        def is_idle():
-            return saved.exists() and len(saved.read_text().split()) == 1  # No change is in flight.
-
-        def push_until(count):
-            command = [sys.executable, "webhook.py", server.url, f"http://127.0.0.1:{receiver.server_port}"]
-            with subprocess.Popen(command, cwd=tmp_path, env={**os.environ, "WEBHOOK_SECRET": "s3cret"}) as program:
-                try:
-                    wait_until("all changes have arrived", lambda: len(receiver.changes) >= count and is_idle())
-                finally:
-                    program.kill()
-
-        receiver.changes, receiver.failures = [], [500, 302]
-        Thread(target=receiver.serve_forever, daemon=True).start()
-        try:
-            push_until(3)
-            server.call("/v1/reversals", "refund-7", {"original": "order-7"})
-            push_until(4)
-        finally:
-            receiver.shutdown()
-        assert receiver.changes == server.call("/v1/changes?after=0")[1]["changes"]
-
+        server.call("/v1/reversals", "refund-7", {"original": "order-7"})
         loop = python_with("urlopen").replace("localhost:7480", server.process.address).replace("1000", "1")
         printed = subprocess.run([sys.executable, "-c", loop], capture_output=True, text=True, check=True).stdout
         assert printed == "order-7 True 2900\nrefund-7 True 2900\n"

@@ -79,6 +79,11 @@ report journal --month 2026-01 --chart chart.toml
 reconcile - --format csv --account a --month 2026-01
 seal create {folder}/bank.seal
 seal check {folder}/bank.seal
+webhook add {folder}/shop.webhook --url http://127.0.0.1:1/ --from now
+webhook run {folder}/shop.webhook --timeout 300ms
+webhook status {folder}/shop.webhook
+webhook rotate {folder}/shop.webhook
+webhook skip {folder}/shop.webhook
 audit
 bench run --yes --duration 100ms --accounts 2
 completion bash

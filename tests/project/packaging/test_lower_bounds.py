@@ -75,6 +75,7 @@ TRIALS = {
         "-m",
         QUICK_OR_SLOW,
     ),
+    "webhooks": ("tests/webhooks/test_delivery.py",),
     "xlsx": ("tests/bankctl/commands/test_batch_workbooks.py",),
 }
 

@@ -1,0 +1,217 @@
+"""Keep the settings and the progress of a webhook in one private JSON file.
+
+The file is replaced atomically, so it can be read without a lock. Two empty files beside it serve as locks. A sender
+holds `NAME.run` as long as it runs. Each change of the file holds `NAME.edit`, so that `rotate` and `skip` can work
+beside a sender.
+"""
+
+import json
+import os
+import time
+from base64 import b64decode, b64encode
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from secrets import token_bytes
+from typing import Any, Final
+
+import attrs
+from attrs.validators import deep_iterable, in_, instance_of, min_len
+
+from bankd.base.system.file_errors import open_secret, unreadable, unwritable
+from bankd.base.system.os_files import changed_ns, lock_file, open_file, sync_directory
+from bankd.base.system.replaced_files import inherit_access
+from bankd.base.system.temporary import replace_files, write_new
+from bankd.errors import FileUnusable
+from bankd.webhooks.events import RESTORED, TYPES, Event
+from bankd.webhooks.positions import generation_of, place_of
+
+FORMAT: Final = 1
+FILE_BYTES_MAX: Final = 2**22  # enough for 90,000 skipped events
+SECRET_PREFIX: Final = "whsec_"
+SECRET_BYTES: Final = 32  # The specification allows 24 to 64.
+EDIT_WAIT_S: Final = 10.0  # how long to wait for another change of the file, which takes two syncs of the disk
+RUN_WAIT_S: Final = 1.0  # `status` holds the lock of a sender for a moment.
+LOCK_POLL_S: Final = 0.005
+IF_MISSING: Final = (
+    "check the path; if the file is lost, add the webhook again, from the last position that the receiver has"
+)
+
+_TEXT: Final = instance_of(str)
+_LIST: Final = instance_of(list)
+
+
+def new_secret() -> str:
+    return SECRET_PREFIX + b64encode(token_bytes(SECRET_BYTES)).decode()
+
+
+def _is_secret(_owner: object, _field: object, secret: str) -> None:
+    if not b64decode(secret.removeprefix(SECRET_PREFIX), validate=True):
+        raise ValueError("a secret is empty")
+
+
+def _is_position(_owner: object, _field: object, position: str) -> None:
+    place_of(position)
+
+
+@attrs.define(kw_only=True, on_setattr=attrs.setters.NO_OP)
+class Progress:
+    """How far a webhook has come. While a sender runs, only that sender changes it, in a copy of its own."""
+
+    start: str = attrs.field(validator=_is_position)  # where the webhook began
+    position: str = attrs.field(validator=_is_position)  # Every event up to here was accepted, or skipped.
+    # The receiver may have the events up to this position. It is saved before they are sent, so that even after a kill
+    # the webhook knows whether a restore has lost any of them. "0" means that none was sent.
+    sent: str = attrs.field(default="0", validator=_is_position)
+    # The last value of `sent` in each earlier generation of the log.
+    sent_earlier: list[str] = attrs.field(factory=list, validator=deep_iterable(_is_position, _LIST))
+    lost_after: str = attrs.field(default="", validator=_TEXT)  # A restore has lost the sent events after this one.
+    restored_to: str = attrs.field(default="", validator=_TEXT)  # `bank.restored` is due, with this position.
+    restored_ns: int = attrs.field(default=0, validator=instance_of(int))  # the time of that event
+    failing: str = attrs.field(default="", validator=_TEXT)  # the id of the first event whose last try has failed
+    is_stuck: bool = attrs.field(default=False, validator=instance_of(bool))  # `error` has not been overcome.
+    error: str = attrs.field(default="", validator=_TEXT)  # the last one
+    error_ns: int = attrs.field(default=0, validator=instance_of(int))
+    sender: str = attrs.field(default="", validator=_TEXT)  # a random name of the last run
+    saved_ns: int = attrs.field(default=0, validator=instance_of(int))
+
+    @property
+    def notice(self) -> Event | None:
+        """The event `bank.restored`, if it is due."""
+        return Event([RESTORED], self.restored_to, self.restored_ns) if self.restored_to else None
+
+    def raise_sent(self, position: str) -> None:
+        """Set `sent` to a position, unless it is beyond that already."""
+        if place_of(position) > place_of(self.sent):
+            if generation_of(position) > generation_of(self.sent) and self.sent != "0":
+                self.sent_earlier = [*self.sent_earlier, self.sent]
+            self.sent = position
+
+    def go_back(self, last: str) -> None:
+        """Drop each position behind `last`, the last change that has survived a restore."""
+        self.start = min(last, self.start, key=place_of)
+        self.position = min(last, self.position, key=place_of)
+        self.sent = min(self.sent, last, key=place_of)
+        self.sent_earlier = [one for one in self.sent_earlier if generation_of(one) < generation_of(last)]
+
+
+@attrs.frozen(kw_only=True)
+class Content:
+    url: str = attrs.field(validator=_TEXT)
+    allow_remote_plaintext: bool = attrs.field(validator=instance_of(bool))
+    types: list[str] = attrs.field(validator=deep_iterable(in_(TYPES), _LIST))  # Empty means all.
+    secrets: list[str] = attrs.field(validator=[deep_iterable(_is_secret, _LIST), min_len(1)], repr=False)  # new first
+    skipped: list[str] = attrs.field(factory=list, validator=deep_iterable(_TEXT, _LIST))  # ids of events
+    progress: Progress
+
+
+class WebhookFile:
+    """All methods raise FileUnusable."""
+
+    def __init__(self, path: str | os.PathLike[str]) -> None:
+        self.name = os.fspath(path)  # for messages
+        self._path = Path(os.path.realpath(path))  # A symbolic link must lead to the same locks.
+        self._cached: tuple[tuple[int, ...], Content] | None = None  # with the inode, size and time of its file
+
+    def create(self, content: Content) -> None:
+        try:
+            write_new(self._path, _encode(content), 0o600)
+            sync_directory(self._path.parent)
+        except FileExistsError:
+            raise FileUnusable(f"{self.name} exists and was not changed (choose another name)") from None
+        except OSError as error:
+            with suppress(OSError):
+                if not self._path.stat().st_size:  # A full disk has left an empty file.
+                    self._path.unlink()
+            raise unwritable(self.name, error) from None
+
+    def read(self) -> Content:
+        """Return the present content. This is cheap enough to be called for each request."""
+        try:
+            status = os.stat(self._path)
+        except OSError as error:
+            raise unreadable(self.name, error, IF_MISSING) from None
+        version, cached = (status.st_ino, status.st_size, changed_ns(status)), self._cached
+        if cached is None or cached[0] != version:
+            cached = self._cached = version, self._load()
+        return cached[1]
+
+    def change(self, edit: Callable[[Content], Content]) -> Content:
+        """Replace the content durably by what `edit` makes of it, and return the new content."""
+        with self._locked("edit", EDIT_WAIT_S, "another process is changing it (try again)"):
+            content = edit(self._load())
+            replace_files({self._path: (_encode(content), 0o600)})
+        return content
+
+    @contextmanager
+    def running(self) -> Iterator[None]:
+        """Keep every other sender out during the block."""
+        with self._locked("run", RUN_WAIT_S, "another process runs this webhook (stop that one first)"):
+            yield
+
+    def is_running(self) -> bool:
+        path = self._lock_path("run")
+        try:
+            with open(path, "rb") as lock:
+                lock_file(lock.fileno(), shared=True)
+        except BlockingIOError:
+            return True
+        except FileNotFoundError:
+            pass
+        except OSError as error:
+            raise unreadable(path, error) from None
+        return False
+
+    def _lock_path(self, purpose: str) -> Path:
+        return self._path.with_name(f"{self._path.name}.{purpose}")
+
+    @contextmanager
+    def _locked(self, purpose: str, wait_s: float, if_held: str) -> Iterator[None]:
+        self.read()  # A mistyped name must leave no lock file behind.
+        path, give_up_at = self._lock_path(purpose), time.monotonic() + wait_s
+        try:
+            descriptor = open_file(path, os.O_RDWR | os.O_CREAT)
+        except OSError as error:
+            raise unwritable(path, error) from None
+        try:
+            with suppress(OSError):  # After a command under sudo, the file's owner must still be able to take the lock.
+                inherit_access(path, self._path, is_secret=True)
+            while not _try_lock(descriptor, path):
+                if time.monotonic() > give_up_at:
+                    raise FileUnusable(f"{self.name} is in use: {if_held}")
+                time.sleep(LOCK_POLL_S)
+            yield
+        finally:
+            os.close(descriptor)
+
+    def _load(self) -> Content:
+        try:
+            with open_secret(self._path) as file:
+                return self._decode(file.buffer.read(FILE_BYTES_MAX))
+        except OSError as error:
+            raise unreadable(self.name, error, IF_MISSING) from None
+        except ValueError as error:
+            raise FileUnusable(str(error)) from None
+
+    def _decode(self, text: bytes) -> Content:
+        try:
+            fields: dict[str, Any] = json.loads(text)
+            if fields.pop("format") > FORMAT:
+                raise FileUnusable(f"{self.name} was written by a newer release (upgrade this program)")
+            return Content(**{**fields, "progress": Progress(**fields["progress"])})
+        except ValueError, TypeError, KeyError, AttributeError, RecursionError:  # The error might show a secret.
+            raise FileUnusable(f"{self.name} is damaged, or is not the file of a webhook ({IF_MISSING})") from None
+
+
+def _try_lock(descriptor: int, path: Path) -> bool:
+    try:
+        lock_file(descriptor)
+    except BlockingIOError:
+        return False
+    except OSError as error:
+        raise unwritable(path, error) from None
+    return True
+
+
+def _encode(content: Content) -> bytes:
+    return json.dumps({"format": FORMAT, **attrs.asdict(content)}, indent=2).encode() + b"\n"

@@ -1,0 +1,217 @@
+"""A bank goes back in time. A receiver that follows the guide must end with the events of the bank that is left."""
+
+import json
+import os
+import random
+import shutil
+from contextlib import asynccontextmanager
+from itertools import count
+
+import anyio
+import pytest
+
+from bankd import TransferRequest, open_bank_async
+from bankd.cli.main import main
+from bankd.errors import BankError, Exit, WebhookStopped
+from bankd.webhooks import Webhook, sender
+from tests.bankctl.harness import bankctl
+from tests.webhooks.receivers import name_of, order_of, running, send_all, until
+
+pytestmark = pytest.mark.usefixtures("short_pauses")
+
+
+class History:
+    """Folders of one bank. `paid` has the ids of the payments in the present one."""
+
+    def __init__(self, root):
+        self._names = (str(root / f"bank-{number}") for number in count())
+        self._ids = (f"p{number}" for number in count())
+        self.folder, self.paid = next(self._names), []
+
+    @asynccontextmanager
+    async def open(self):
+        async with open_bank_async(self.folder) as bank:
+            await bank.create_account("ann", initial_balance=10**6, tx_id="ann")
+            await bank.create_account("shop", tx_id="shop")
+            yield bank
+
+    async def pay(self, payments=1):
+        requests = [TransferRequest("ann", "shop", 1, next(self._ids)) for _ in range(payments)]
+        async with self.open() as bank:
+            await bank.transfer_many(requests)
+        self.paid += [request.tx_id for request in requests]
+
+    def copy(self):
+        return shutil.copytree(self.folder, next(self._names)), [*self.paid]
+
+    async def go_back(self, copy, how):
+        """`how` is "restore", or "copy" for an old copy of the folder that is put back."""
+        self.folder, self.paid = next(self._names), [*copy[1]]
+        if how == "copy":
+            shutil.copytree(copy[0], self.folder)
+            return
+
+        source = shutil.copytree(copy[0], next(self._names))
+        saved = await anyio.to_thread.run_sync(bankctl, "--data", source, "snapshot", "save", f"{source}.snap")
+        os.mkdir(self.folder)
+        assert (saved.exit, main(["restore", f"{source}.snap", self.folder])) == (Exit.OK, Exit.OK)
+
+
+@pytest.fixture
+def history(tmp_path):
+    return History(tmp_path)
+
+
+def kept_by(receiver):
+    """Handle the requests as the guide says, and return the payments that are left."""
+    kept, notices = {}, set()
+    for request in receiver.requests:
+        event = json.loads(request.body)
+        if event["type"] != "bank.restored":
+            kept.setdefault(request.id, event)
+        elif request.id not in notices:
+            notices.add(request.id)
+            last = order_of(event["data"]["last_position"])
+            kept = {key: one for key, one in kept.items() if order_of(one["position"]) <= last}
+    return [name_of(event) for event in kept.values()]
+
+
+@pytest.mark.parametrize("how", ["restore", pytest.param("copy", marks=pytest.mark.slow)])
+@pytest.mark.usefixtures("age")
+async def test_run_stops_until_skip_and_then_first_says_what_still_holds(history, add, receiver, how):
+    await history.pay(2)
+    backup = history.copy()
+    await history.pay(2)
+    async with history.open() as bank:
+        await send_all(webhook := await add(bank, types=["payment.succeeded"]), bank)
+    _, kept, _, lost = [event["position"] for event in receiver.events.values()]
+    await history.go_back(backup, how)
+    await history.pay(3)
+    async with history.open() as bank:
+        for _ in range(2):  # A supervisor may start it again.
+            with pytest.raises(WebhookStopped, match=f"events after position {kept}; .* up to {lost} "):
+                await webhook.run(bank)
+        status = await webhook.status(bank)
+        assert (status.stuck, status.waiting, len(receiver.requests)) == (True, None, 4)
+        assert webhook.skip() == "bank.restored"
+        with pytest.raises(ValueError, match="no event is failing"):
+            webhook.skip()
+        await send_all(webhook, bank)
+    assert receiver.arrivals[4:] == ["bank.restored", "p4", "p5", "p6"]
+    assert json.loads(receiver.requests[4].body)["data"] == {"last_position": kept}
+
+
+@pytest.mark.slow
+async def test_a_restore_that_has_lost_only_unsent_events_is_a_warning(history, add, receiver):
+    await history.pay()
+    backup = history.copy()
+    async with history.open() as bank:
+        await bank.create_account("unwanted")
+        await send_all(webhook := await add(bank, types=["payment.succeeded"]), bank)
+    await history.pay()
+    await history.go_back(backup, "restore")
+    await history.pay()
+    async with history.open() as bank:
+        [warning] = await send_all(webhook, bank)
+        assert await send_all(webhook, bank) == []
+    assert ("has lost no event that was sent" in warning, receiver.arrivals) == (True, ["p0", "p2"])
+
+
+@pytest.mark.slow
+async def test_events_behind_a_failing_one_do_not_count_as_sent(history, add, receiver):
+    await history.pay()
+    backup = history.copy()
+    await history.pay()
+    receiver.answer = lambda event: 500
+    async with history.open() as bank, running(webhook := await add(bank), bank) as warnings:
+        await until(lambda: warnings)
+    await history.go_back(backup, "restore")
+    receiver.answer = lambda event: 204
+    async with history.open() as bank:
+        await send_all(webhook, bank)
+    assert receiver.names == ["ann", "shop", "p0"]
+
+
+@pytest.mark.parametrize("concurrency", [1, 4])
+async def test_the_file_says_that_an_event_was_sent_before_it_arrives(add, receiver, path, monkeypatch, concurrency):
+    """So a kill at any moment cannot hide a loss."""
+    monkeypatch.setattr(sender, "SAVE_AHEAD_EVENTS", 3)
+    monkeypatch.setattr(sender, "SAVE_S", 0.002)
+    seen = []
+
+    def answer(event):
+        progress = json.loads(path.read_text())["progress"]
+        seen.append(order_of(progress["position"]) < order_of(event["position"]) <= order_of(progress["sent"]))
+        return 204
+
+    receiver.answer = answer
+    async with open_bank_async(":memory:") as bank:
+        await bank.create_account("ann")
+        await bank.transfer_many([TransferRequest("ann", "nobody", 1) for _ in range(39)])
+        await send_all(await add(bank), bank, concurrency=concurrency)
+    assert seen == [True] * 40
+
+
+@pytest.mark.slow
+async def test_a_position_that_was_given_counts_as_sent(history, add, path, receiver):
+    await history.pay()
+    backup = history.copy()
+    await history.pay()
+    async with history.open() as bank:
+        last = (await bank.list_changes(after=0)).changes[-1].position
+        webhook = await add(bank, last)
+    await history.go_back(backup, "restore")
+    async with history.open() as bank:
+        with pytest.raises(WebhookStopped, match="was restored"):
+            await webhook.run(bank)
+        with pytest.raises(ValueError, match="was restored"):
+            await Webhook(path.with_name("new")).add(bank, receiver.url, start=last)
+
+
+@pytest.mark.parametrize("start", ["start", "now"])
+@pytest.mark.parametrize("has_account", [True, False])
+async def test_another_bank_gets_no_skip_and_sends_nothing(add, receiver, path, start, has_account):
+    async with open_bank_async(":memory:") as bank, open_bank_async(":memory:") as other:
+        await bank.create_account("ann")
+        webhook = await add(bank, start)
+        if has_account:
+            await other.create_account("zoe")
+            [change] = (await other.list_changes(after=0)).changes
+            with pytest.raises(BankError, match="another bank"):
+                await Webhook(path.with_name("new")).add(bank, receiver.url, start=change.position)
+        with pytest.raises(WebhookStopped, match="belongs to another bank"):
+            await webhook.run(other)
+        with pytest.raises(ValueError, match="no event is failing"):
+            webhook.skip()
+        await bank.create_account("bob")
+        await send_all(webhook, bank)
+    assert receiver.arrivals == (["ann", "bob"] if start == "start" else ["bob"])
+
+
+@pytest.mark.seeds
+@pytest.mark.gate(cases=3)
+@pytest.mark.parametrize("seed", range(40))
+async def test_the_receiver_ends_with_the_payments_of_the_bank_after_any_restores(history, add, receiver, seed):
+    """A backup may be from any earlier history, and may be used twice."""
+    draw = random.Random(seed)
+    await history.pay()
+    backups = [history.copy()]
+    async with history.open() as bank:
+        webhook = await add(bank, types=["payment.succeeded"])
+    for _ in range(6):
+        for _ in range(draw.randrange(3)):
+            await history.pay(draw.randrange(1, 4))
+            backups.append(history.copy())
+        if draw.random() < 0.5:
+            await history.go_back(draw.choice(backups), "restore")
+        if draw.random() < 0.2:
+            continue
+        async with history.open() as bank:
+            if has_lost := not {*kept_by(receiver)} <= {*history.paid}:
+                with pytest.raises(WebhookStopped, match="was restored"):
+                    await webhook.run(bank)
+                webhook.skip()
+            sent = len(receiver.requests)
+            await send_all(webhook, bank)
+        assert (receiver.arrivals[sent : sent + 1] == ["bank.restored"]) == has_lost
+        assert kept_by(receiver) == history.paid
