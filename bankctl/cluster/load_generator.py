@@ -19,8 +19,8 @@ import attrs
 import trio
 
 from bankctl.session.command_context import PAGE_ROWS
-from bankctl.session.tasks import for_each
 from bankd.client import BankClient, Transfer, TransferRequest
+from bankd.client.toolkit.tasks import for_each
 from bankd.types import TransferStatus
 
 INITIAL_BALANCE: Final = 1_000_000_00  # minor units; far more than random transfers take away

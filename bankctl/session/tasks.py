@@ -1,16 +1,12 @@
-"""Run many calls of a command at once, on trio. Commands import this module late, because trio takes 0.1 s to load."""
+"""Run the async part of a command on trio. Commands import this module late, because trio takes 0.1 s to load."""
 
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable
 from math import inf
-from typing import Final
 
 import trio
 
 from bankctl.errors import EXPECTED_ERRORS
 from bankctl.session.command_context import CommandContext
-from bankd.errors import BankError
-
-TASKS: Final = 64  # the default number of concurrent calls
 
 
 def run_tasks[T](main: Callable[[], Awaitable[T]]) -> T:
@@ -36,23 +32,3 @@ def run_in_time[T](context: CommandContext, main: Callable[[], Awaitable[T]]) ->
         raise context.out_of_time()
 
     return run_tasks(limited)
-
-
-async def for_each[T](items: Iterable[T], act: Callable[[T], Awaitable[None]], tasks: int = TASKS) -> None:
-    """Call `act` for every item, `tasks` at a time. The first BankError is raised, and the rest is skipped."""
-    remaining = iter(items)
-    failures: list[BankError] = []
-
-    async def work() -> None:
-        try:
-            for item in remaining:  # shared: each item goes to one task
-                await act(item)
-        except BankError as error:
-            failures.append(error)
-            nursery.cancel_scope.cancel()
-
-    async with trio.open_nursery() as nursery:
-        for _ in range(tasks):
-            nursery.start_soon(work)
-    if failures:
-        raise failures[0]

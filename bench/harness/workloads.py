@@ -6,7 +6,7 @@ Every function runs one workload once, against a cluster that is up, through the
 import os
 import tempfile
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from functools import partial
 from itertools import count
@@ -17,6 +17,7 @@ import attrs
 import trio
 
 from bankd.client import BankClient, TransferRequest, legs
+from bankd.client.toolkit.tasks import for_each
 from bankd.errors import DeadlineExceeded, Unavailable
 from bankd.local import LocalCluster
 
@@ -269,16 +270,3 @@ async def record_columns(client: BankClient, transfers: int, accounts: int = ACC
         assert results.ok, "a transfer of a batch was refused"
 
     await for_each(range(0, transfers, BATCH), send, BATCH_CALLERS)
-
-
-async def for_each(numbers: Iterable[int], act: Callable[[int], Awaitable[None]], tasks: int = 64) -> None:
-    """Call `act` for every number, `tasks` at a time."""
-    left = iter(numbers)
-
-    async def work() -> None:
-        for number in left:
-            await act(number)
-
-    async with trio.open_nursery() as nursery:
-        for _ in range(tasks):
-            nursery.start_soon(work)

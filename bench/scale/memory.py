@@ -12,11 +12,12 @@ from typing import Final
 import trio
 
 from bankd.client import NO_FLOOR, BankClient, TransactionRequest, legs
+from bankd.client.toolkit.tasks import for_each
 from bankd.local import LocalCluster
 from bench.harness import page, workloads
 from bench.harness.cpu import status_of
 from bench.harness.table import markdown, with_spread
-from bench.harness.workloads import BATCH, account, for_each, pair
+from bench.harness.workloads import BATCH, account, pair
 
 COMMAND: Final = "python -m bench.scale.memory"
 TIERS: Final = ("gold", "silver", "bronze")

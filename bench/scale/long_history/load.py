@@ -10,6 +10,7 @@ import attrs
 import trio
 
 from bankd.client import BankClient
+from bankd.client.toolkit.tasks import for_each
 from bankd.core.ledger.spilled import FILE_ROWS
 from bankd.core.replica.snapshot_policy import ENTRY_ROWS, SNAPSHOT_ROWS
 from bankd.local import LocalCluster
@@ -17,7 +18,6 @@ from bankd.status import NodeStatus
 from bankd.types import NodeId
 from bench.harness import workloads
 from bench.harness.cpu import anonymous_bytes
-from bench.harness.workloads import for_each
 
 ACCOUNTS: Final = 100_000
 CALLERS: Final = 64
