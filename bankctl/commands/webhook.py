@@ -124,12 +124,13 @@ def run_webhook(context: CommandContext, *, file: str, concurrency: int) -> Exit
     run = partial(_open(file).run, concurrency=concurrency, warn=partial(context.printer.warn_now, fields={}))
     context.reached = Reached("the webhook is stopped", "run the command again to send the remaining events")
     with _wrong_input("correct --concurrency"):
-        try:
-            _with_bank(context, run)
-        except BankError as error:
-            if error.reason != "WRONG_CLUSTER":
-                raise
-            _with_bank(context, run)  # A restored cluster refuses the old client. A new one finds out what was lost.
+        while True:
+            try:
+                _with_bank(context, run)
+            except BankError as error:
+                # A restored cluster refuses the old client. A new one finds out what was lost.
+                if error.reason != "WRONG_CLUSTER" or _is_new_client_refused(context):
+                    raise
 
 
 @webhook.command("status", examples=("webhook status shop.webhook", "webhook status shop.webhook -o json"))
@@ -146,6 +147,8 @@ def status_of_webhook(context: CommandContext, *, file: str) -> Exit:
     status = run_tasks(opened.status)
     try:
         status = _with_bank(context, opened.status)
+        if status.lag_ms is None:
+            context.printer.warn("the lag is unknown: the bank was restored, and has lost this webhook's position")
     except (Error, OutOfTime) as error:
         context.printer.warn(f"the lag is unknown: {failure_of_exception(error, None).message}")
     context.printer.record(Record(STATUS, _row(file, status), _text(status)))
@@ -169,12 +172,13 @@ def rotate_webhook(context: CommandContext, *, file: str) -> Exit:
 @webhook.command("skip", examples=("webhook skip shop.webhook", "webhook skip shop.webhook -o json"), ignores=REMOTE)
 @FILE
 def skip_webhook(context: CommandContext, *, file: str) -> Exit:
-    """Pass the event that is failing, or go on after a restore.
+    """Skip the event that is failing, or go on after a restore.
 
     The event is not sent again, and its id stays in the file. The webhook may be running. If no event is failing,
     nothing is skipped.
 
-    If a restore has stopped the webhook, this accepts the loss. The next run first sends the event bank.restored.
+    If a restore has stopped the webhook, this accepts the loss. The next run first sends the event bank.restored,
+    which cannot be skipped.
     """
     opened = _open(file)
     with _wrong_input(""):
@@ -211,6 +215,14 @@ def _with_bank[T](context: CommandContext, call: "Callable[[BankClient], Awaitab
             return await call(client)
 
     return run_in_time(context, main)
+
+
+def _is_new_client_refused(context: CommandContext) -> bool:
+    try:
+        _with_bank(context, lambda bank: bank.list_changes())
+    except BankError as error:
+        return not error.retryable
+    return False
 
 
 def _print_secret(context: CommandContext, file: str, secret: str, note: str) -> None:

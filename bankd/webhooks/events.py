@@ -17,7 +17,7 @@ from bankd.client import Account, Change, ChangesPage, Hold, Transfer
 from bankd.client.toolkit.http_json import add_row_fields, encode_json, transaction_of
 from bankd.types import LegKind
 from bankd.values.json_result import Json
-from bankd.webhooks.positions import place_of
+from bankd.webhooks.positions import generation_of, place_of
 
 # An event has the first of these types that one of its legs has. Refunds come first, so that a refund with a fee is not
 # taken for a sale.
@@ -96,6 +96,7 @@ class EventReader:
 
     def __init__(self, after: str, types: Collection[str]) -> None:
         self.position = after  # All events up to here have been returned.
+        self.restores: list[list[str]] = []  # the changes right before and after each restore up to there
         self._after = place_of(after)
         self._types = frozenset(types or TYPES)
         self._unfinished: list[Change] = []  # the changes of an entry that may go on in the next page
@@ -112,8 +113,10 @@ class EventReader:
         events = [event for entry in entries for event in _events_of(entry) if not self._types.isdisjoint(event.types)]
         if entries and entries[0][0].index == self._after[0]:
             events = [event for event in events if place_of(event.position) > self._after]
-        if entries:
-            self.position = entries[-1][-1].position
+        for entry in entries:
+            if generation_of(entry[0].position) > generation_of(self.position):
+                self.restores.append([self.position, entry[0].position])
+            self.position = entry[-1].position
         return events
 
 
@@ -126,8 +129,11 @@ def _events_of(entry: Sequence[Change]) -> list[Event]:
         if types := _types_of(rows, has_opened=bool(opened)):
             account = opened[0].account if opened and len(rows) == 1 else None
             events.append(Event(types, position, rows[0].time_ns, rows, account))
-    alone = [Event(["account.opened"], one.position, one.time_ns, account=one.account) for one in openings.values()]
-    return alone + events
+    lone_openings = [
+        Event(["account.opened"], change.position, change.time_ns, account=change.account)
+        for change in openings.values()
+    ]
+    return lone_openings + events
 
 
 def _transactions(entry: Sequence[Change]) -> Iterator[tuple[str, list[Transfer]]]:

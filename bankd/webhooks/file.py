@@ -9,7 +9,7 @@ import json
 import os
 import time
 from base64 import b64decode, b64encode
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from secrets import token_bytes
@@ -22,9 +22,11 @@ from bankd.base.system.file_errors import open_secret, unreadable, unwritable
 from bankd.base.system.os_files import changed_ns, lock_file, open_file, sync_directory
 from bankd.base.system.replaced_files import inherit_access
 from bankd.base.system.temporary import replace_files, write_new
+from bankd.base.text.units import byte_size
 from bankd.errors import FileUnusable
 from bankd.webhooks.events import RESTORED, TYPES, Event
-from bankd.webhooks.positions import generation_of, place_of
+from bankd.webhooks.positions import place_of
+from bankd.webhooks.receiver import checked_url
 
 FORMAT: Final = 1
 FILE_BYTES_MAX: Final = 2**22  # enough for 90,000 skipped events
@@ -54,6 +56,10 @@ def _is_position(_owner: object, _field: object, position: str) -> None:
     place_of(position)
 
 
+def _is_restore(_owner: object, _field: object, restore: list[str]) -> None:
+    _before, _after = map(place_of, restore)
+
+
 @attrs.define(kw_only=True, on_setattr=attrs.setters.NO_OP)
 class Progress:
     """How far a webhook has come. While a sender runs, only that sender changes it, in a copy of its own."""
@@ -63,36 +69,35 @@ class Progress:
     # The receiver may have the events up to this position. It is saved before they are sent, so that even after a kill
     # the webhook knows whether a restore has lost any of them. "0" means that none was sent.
     sent: str = attrs.field(default="0", validator=_is_position)
-    # The last value of `sent` in each earlier generation of the log.
-    sent_earlier: list[str] = attrs.field(factory=list, validator=deep_iterable(_is_position, _LIST))
+    # For each restore in the history that was read, the last change before it and the first change after it.
+    restores: list[list[str]] = attrs.field(factory=list, validator=deep_iterable(_is_restore, _LIST))
     lost_after: str = attrs.field(default="", validator=_TEXT)  # A restore has lost the sent events after this one.
     restored_to: str = attrs.field(default="", validator=_TEXT)  # `bank.restored` is due, with this position.
     restored_ns: int = attrs.field(default=0, validator=instance_of(int))  # the time of that event
     failing: str = attrs.field(default="", validator=_TEXT)  # the id of the first event whose last try has failed
-    is_stuck: bool = attrs.field(default=False, validator=instance_of(bool))  # `error` has not been overcome.
+    is_stuck: bool = attrs.field(default=False, validator=instance_of(bool))  # `error` still lasts.
     error: str = attrs.field(default="", validator=_TEXT)  # the last one
     error_ns: int = attrs.field(default=0, validator=instance_of(int))
     sender: str = attrs.field(default="", validator=_TEXT)  # a random name of the last run
     saved_ns: int = attrs.field(default=0, validator=instance_of(int))
 
     @property
-    def notice(self) -> Event | None:
+    def restored_event(self) -> Event | None:
         """The event `bank.restored`, if it is due."""
         return Event([RESTORED], self.restored_to, self.restored_ns) if self.restored_to else None
 
     def raise_sent(self, position: str) -> None:
-        """Set `sent` to a position, unless it is beyond that already."""
-        if place_of(position) > place_of(self.sent):
-            if generation_of(position) > generation_of(self.sent) and self.sent != "0":
-                self.sent_earlier = [*self.sent_earlier, self.sent]
-            self.sent = position
+        self.sent = max(self.sent, position, key=place_of)
+
+    def add_restores(self, restores: Sequence[list[str]]) -> None:
+        self.restores = [*self.restores, *[restore for restore in restores if restore not in self.restores]]
 
     def go_back(self, last: str) -> None:
-        """Drop each position behind `last`, the last change that has survived a restore."""
+        """Forget what was read after `last`, which is a change that the bank still has."""
         self.start = min(last, self.start, key=place_of)
         self.position = min(last, self.position, key=place_of)
         self.sent = min(self.sent, last, key=place_of)
-        self.sent_earlier = [one for one in self.sent_earlier if generation_of(one) < generation_of(last)]
+        self.restores = [[before, after] for before, after in self.restores if place_of(after) <= place_of(last)]
 
 
 @attrs.frozen(kw_only=True)
@@ -187,20 +192,28 @@ class WebhookFile:
     def _load(self) -> Content:
         try:
             with open_secret(self._path) as file:
-                return self._decode(file.buffer.read(FILE_BYTES_MAX))
+                return self._decode(file.buffer.read(FILE_BYTES_MAX + 1))
         except OSError as error:
             raise unreadable(self.name, error, IF_MISSING) from None
         except ValueError as error:
             raise FileUnusable(str(error)) from None
 
     def _decode(self, text: bytes) -> Content:
+        if len(text) > FILE_BYTES_MAX:
+            advice = "check the path, or delete old ids from its list `skipped`"
+            raise FileUnusable(f"{self.name} is larger than the limit of {byte_size(FILE_BYTES_MAX)} ({advice})")
         try:
             fields: dict[str, Any] = json.loads(text)
             if fields.pop("format") > FORMAT:
                 raise FileUnusable(f"{self.name} was written by a newer release (upgrade this program)")
-            return Content(**{**fields, "progress": Progress(**fields["progress"])})
+            content = Content(**{**fields, "progress": Progress(**fields["progress"])})
         except ValueError, TypeError, KeyError, AttributeError, RecursionError:  # The error might show a secret.
             raise FileUnusable(f"{self.name} is damaged, or is not the file of a webhook ({IF_MISSING})") from None
+        try:
+            checked_url(content.url, allow_remote_plaintext=content.allow_remote_plaintext)
+        except ValueError as error:
+            raise FileUnusable(f"{self.name} has a wrong url: {error}") from None
+        return content
 
 
 def _try_lock(descriptor: int, path: Path) -> bool:

@@ -14,7 +14,7 @@ from typing import Final
 from bankd.client import BankClient, Change, ChangesPage
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX, ChangePosition, Mark
 from bankd.core.ledger.reads.marks import BANK_UNKNOWN, NS_PER_MS, TIME_MS_MAX
-from bankd.errors import Refusal
+from bankd.errors import BankError, Refusal
 from bankd.types import INDEX_STEP, LINEARIZABLE, LegKind
 from bankd.wire.page_token import decode_position, encode_position, encode_suffix, join_suffix
 
@@ -59,15 +59,18 @@ async def has_survived(bank: BankClient, position: str, timeout_s: float | None 
     at, mark = _decode(position)
     if not at.place:  # the beginning of the bank
         return True
-    if at.index > (await read_page(bank, None, timeout_s=timeout_s)).index:
-        return False
-    page = await read_page(bank, encode_position(ChangePosition(at.index, at.place - 1)), timeout_s=timeout_s)
+    try:
+        page = await read_page(bank, encode_position(ChangePosition(at.index, at.place - 1)), timeout_s=timeout_s)
+    except BankError as error:
+        if error.reason == "POSITION_UNKNOWN":  # The log ends before it.
+            return False
+        raise
     found = [_decode(change.position) for change in page.changes]
     return [(found_at, found_mark.time_ms) for found_at, found_mark in found] == [(at, mark.time_ms)]
 
 
 async def last_change_up_to(bank: BankClient, position: str) -> str:
-    """Return the position of the bank's last change that is neither behind this position nor newer than it.
+    """Return the position of the bank's last change that is neither after this position nor newer than it.
 
     If there is no such change, return the beginning of the bank.
     """
@@ -76,7 +79,7 @@ async def last_change_up_to(bank: BankClient, position: str) -> str:
     def counts(change: Change) -> bool:
         return place_of(change.position) <= limit and change.time_ns // NS_PER_MS <= mark.time_ms
 
-    # Bisect for the last log entry with such a change. It is behind `low`, and not behind `high`.
+    # Bisect for the last log entry with such a change. Its index is above `low`, and at most `high`.
     end = await read_page(bank, None)
     low, high = 0, min(limit[0], end.index)
     while high - low > 1:
@@ -95,17 +98,17 @@ async def last_change_up_to(bank: BankClient, position: str) -> str:
         page = await read_page(bank, page.position, PAGE_RECORDS_MAX)
 
 
-async def last_shared_change(bank: BankClient, passed: Sequence[str]) -> str:
-    """Return the last position up to which the bank has the very history that a webhook has followed.
+async def last_shared_change(bank: BankClient, start: str, restores: Sequence[Sequence[str]], newest: str) -> str:
+    """Return the position up to which the bank has the same history that a webhook has read, from `start` to `newest`.
 
-    `passed` has the webhook's newest position first, and then earlier ones, down to the one at which it began.
+    `restores` has the restores in that history, each as the last change before it and the first change after it.
 
-    If nothing of a position's generation has survived, the bank was restored from before an earlier restore. It may
-    then have changes again that the earlier restore had dropped. So the search goes on from the next position, and
-    those changes are sent.
+    If the bank lacks the first change after a restore, it comes from a backup of another history. Its changes at later
+    positions may then be older than those that the webhook has read, although the webhook has never seen them. So only
+    the changes before that restore can be shared.
     """
-    for position in passed:
-        last = await last_change_up_to(bank, position)
-        if generation_of(last) == generation_of(position):
+    for before, after in reversed([(start, start), *restores]):
+        if await has_survived(bank, after):
             break
-    return last
+        newest = before
+    return await last_change_up_to(bank, newest)

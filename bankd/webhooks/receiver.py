@@ -7,6 +7,7 @@ that an endless body cannot exceed.
 from collections.abc import Sequence
 from contextlib import aclosing
 from datetime import UTC, datetime
+from http.cookiejar import CookieJar, DefaultCookiePolicy
 from typing import Final, NamedTuple
 
 import anyio
@@ -15,6 +16,7 @@ import standardwebhooks
 
 from bankd import __version__
 from bankd.base.text.address import is_loopback, join_address
+from bankd.errors import ConfigInvalid
 from bankd.webhooks.events import Message
 
 URL_CHARS_MAX: Final = 4096
@@ -49,9 +51,9 @@ def checked_url(text: str, *, allow_remote_plaintext: bool) -> httpx2.URL:
     return url
 
 
-def without_password(text: str) -> str:
-    url = httpx2.URL(text)
-    return str(url.copy_with(userinfo=b"")) if url.userinfo else text
+def without_secrets(text: str) -> str:
+    """Return a URL without its user name, password and query."""
+    return str(httpx2.URL(text).copy_with(userinfo=b"", query=None))
 
 
 def _is_local(url: httpx2.URL) -> bool:
@@ -59,14 +61,24 @@ def _is_local(url: httpx2.URL) -> bool:
 
 
 def new_client(url: httpx2.URL, connections: int) -> httpx2.AsyncClient:
-    """Return a client that follows no redirect. It uses the environment's proxy, except for this machine."""
+    """Return a client for a receiver. It uses the environment's proxy, unless the receiver is on this machine.
+
+    Raises:
+      ConfigInvalid: the environment names a proxy or certificates that cannot be used.
+    """
     limits = httpx2.Limits(max_connections=connections, max_keepalive_connections=connections)
-    return httpx2.AsyncClient(
-        timeout=None,  # Its timeouts are for each read, so a response that trickles would never meet them.
-        follow_redirects=False,
-        limits=limits,
-        transport=httpx2.AsyncHTTPTransport(limits=limits) if _is_local(url) else None,
-    )
+    try:
+        return httpx2.AsyncClient(
+            auth=(url.username, url.password) if url.userinfo else None,
+            cookies=CookieJar(DefaultCookiePolicy(allowed_domains=())),  # A receiver could fill the memory with them.
+            timeout=None,  # Its timeouts are for each read, so a response that trickles would never meet them.
+            follow_redirects=False,
+            limits=limits,
+            transport=httpx2.AsyncHTTPTransport(limits=limits) if _is_local(url) else None,
+        )
+    except (OSError, ValueError, ImportError, httpx2.InvalidURL) as error:
+        advice = "check the variables SSL_CERT_FILE, SSL_CERT_DIR, HTTPS_PROXY, HTTP_PROXY and ALL_PROXY"
+        raise ConfigInvalid(f"no HTTP client can be made: {error} ({advice})") from None
 
 
 async def post(client: httpx2.AsyncClient, url: httpx2.URL, message: Message, secrets: Sequence[str]) -> Failure | None:

@@ -11,7 +11,7 @@ Two positions in the file make the guarantees:
 
 import random
 import time
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 from contextlib import aclosing, suppress
 from copy import copy
 from secrets import token_hex
@@ -24,6 +24,7 @@ import httpx2
 
 from bankd.base.text.shell import shell_command
 from bankd.client import BankClient, ChangesPage, Hold
+from bankd.client.toolkit.tasks import for_each
 from bankd.errors import BankError, Error, FileUnusable, WebhookStopped
 from bankd.types import LINEARIZABLE
 from bankd.webhooks import receiver
@@ -37,7 +38,6 @@ JITTER: Final = 0.1  # the share by which a pause may be longer
 SKIP_POLL_S: Final = 0.25  # how often a pause looks whether its event was skipped
 BANK_RETRY_S: Final = 1.0
 RECHECK_TIMEOUT_S: Final = 2.0  # A bank that is down must not delay a retry for long.
-HOLD_READS: Final = 64  # how many expired holds are read at once
 SAVE_AHEAD_EVENTS: Final = 200
 SAVE_S: Final = 1.0  # how often progress is saved, at most, apart from `sent`
 IDLE_SAVE_S: Final = 30.0  # An idle sender saves, too, so that `status` can tell it from a frozen one.
@@ -67,10 +67,8 @@ class Sender:
 
     def __init__(self, file: WebhookFile, bank: BankClient, concurrency: int, warn: Callable[[str], None]) -> None:
         content = file.read()
-        try:
-            self._url = receiver.checked_url(content.url, allow_remote_plaintext=content.allow_remote_plaintext)
-        except ValueError as error:
-            raise FileUnusable(f"{file.name} cannot be used: {error}") from None
+        self._url_with_password = httpx2.URL(content.url)
+        self._url = self._url_with_password.copy_with(userinfo=b"")  # The HTTP client logs the URL of each request.
         self._file, self._bank, self._concurrency, self._warn = file, bank, concurrency, warn
         self._types = content.types
         self._progress = attrs.evolve(content.progress, sender=token_hex(8), failing="", is_stuck=False)
@@ -83,7 +81,7 @@ class Sender:
     async def run(self) -> NoReturn:
         await self._save()
         try:
-            async with receiver.new_client(self._url, self._concurrency) as client:
+            async with receiver.new_client(self._url_with_password, self._concurrency) as client:
                 while True:
                     await self._follow_until_outage(client)
                     await anyio.sleep(BANK_RETRY_S)
@@ -112,14 +110,13 @@ class Sender:
             await self._save()
 
     async def _check_history(self) -> None:
-        """Go back behind the changes that a restore has lost. Raises WebhookStopped if some of them were sent."""
+        """Go back to before the changes that a restore has lost. Raises WebhookStopped if some of them were sent."""
         progress = self._progress
         await require_same_bank(self._bank, self._file, progress)
-        newest = max(progress.position, progress.sent, key=place_of)
-        if not await has_survived(self._bank, newest):
-            sent = [] if progress.sent == "0" else [progress.sent, *reversed(progress.sent_earlier)]
-            last = await last_shared_change(self._bank, [newest, *sent, progress.start])
-            if sent and not await has_survived(self._bank, progress.sent):
+        last = max(progress.position, progress.sent, key=place_of)
+        if not await has_survived(self._bank, last):
+            last = await last_shared_change(self._bank, progress.start, progress.restores, last)
+            if not await has_survived(self._bank, progress.sent):
                 progress.lost_after = last
                 raise WebhookStopped(
                     f"the bank was restored, and has lost the events after position {last}; the receiver may have "
@@ -127,24 +124,30 @@ class Sender:
                     f"{shell_command('bankctl webhook skip', self._file.name)}, and start the webhook again)"
                 )
             self._warn(f"the bank was restored to position {last}, and has lost no event that was sent")
-            progress.go_back(last)
+        progress.go_back(last)
         progress.lost_after = ""
         self._failing.clear()
         await self._save_failing()
 
     async def _follow(self, client: httpx2.AsyncClient) -> None:
         progress = self._progress
-        if (notice := progress.notice) is not None:
-            await self._deliver(client, notice.message(), ahead=notice.position)
+        if (event := progress.restored_event) is not None:
+            await self._deliver(client, event.message(), ahead=event.position)
             progress.restored_to, progress.restored_ns = "", 0
             await self._save()
-        reader = EventReader(progress.position, self._types)
-        pages = self._bank.watch_pages(after=reader.first_after, kinds=ALL_KINDS, read=LINEARIZABLE, on_error=_raise)
+        reader, last_read = EventReader(progress.position, self._types), progress.position
+        pages = self._bank.watch_pages(
+            after=reader.first_after, kinds=ALL_KINDS, read=LINEARIZABLE, on_error=_end_watch
+        )
         async with aclosing(cast("AsyncGenerator[ChangesPage]", pages)):
             async for page in pages:
-                if page.rollback is not None:
+                # A node may restart from an old copy of its folder so quickly that the client reports nothing.
+                if not await has_survived(self._bank, last_read):
                     raise _HistoryChanged
-                if events := reader.read(page):
+                last_read = page.changes[-1].position if page.changes else last_read
+                events = reader.read(page)
+                progress.add_restores(reader.restores)
+                if events:
                     await self._deliver_all(client, await self._messages_of(events))
                 progress.position = reader.position
                 if events and not page.more:
@@ -160,7 +163,7 @@ class Sender:
                 raise _HistoryChanged
             holds[hold.id] = hold
 
-        await _for_each([event for event in events if event.expired_hold], look_up, HOLD_READS)
+        await for_each([event for event in events if event.expired_hold], look_up)
         return [event.message(holds.get(event.expired_hold)) for event in events]
 
     # Sending
@@ -179,14 +182,14 @@ class Sender:
                 passed += 1
             await self._save_after(SAVE_S)
 
-        await _for_each(range(len(messages)), deliver, self._concurrency)
+        await for_each(range(len(messages)), deliver, self._concurrency)
 
     async def _deliver(self, client: httpx2.AsyncClient, message: Message, ahead: str) -> None:
         """Post an event until it is accepted or skipped. If `sent` must be saved first, it is moved up to `ahead`."""
         await self._note_sending(message.position, ahead)
         pauses_s = backoffs_s()
         # The file is read for each try, because `rotate` and `skip` may have changed it.
-        while message.id not in (content := self._own(self._file.read())).skipped:
+        while message.id not in (content := self._require_own(self._file.read())).skipped:
             failure = await receiver.post(client, self._url, message, content.secrets)
             if failure is None:
                 break
@@ -203,7 +206,7 @@ class Sender:
             await self._save_failing()
 
     async def _pause(self, message: Message, pause_s: float) -> None:
-        """Wait for the next try of an event. A receiver that comes back must not get one that the bank has lost."""
+        """Wait for the next try of an event. Raises _HistoryChanged if the bank answers, and has lost that event."""
         with anyio.move_on_after(pause_s):
             while message.id not in self._file.read().skipped:  # noqa: ASYNC110 - another process changes the file
                 await anyio.sleep(SKIP_POLL_S)
@@ -253,35 +256,17 @@ class Sender:
 
     def _write(self, progress: Progress) -> None:
         progress.saved_ns = time.time_ns()
-        self._saved = self._file.change(lambda content: attrs.evolve(self._own(content), progress=progress)).progress
+        self._saved = self._file.change(
+            lambda content: attrs.evolve(self._require_own(content), progress=progress)
+        ).progress
 
-    def _own(self, content: Content) -> Content:
+    def _require_own(self, content: Content) -> Content:
         """Return the file's content, unless the file is another one by now, or its lock has failed."""
         if content.progress.sender not in (self._progress.sender, self._saved.sender):
             raise FileUnusable(f"{self._file.name} was replaced, or another process has begun to run it")
         return content
 
 
-async def _for_each[T](items: Sequence[T], act: Callable[[T], Awaitable[None]], tasks: int) -> None:
-    """Call `act` for each item in order, `tasks` at a time. The first error is raised as it is, not in a group."""
-    remaining = iter(items)
-    errors: list[Exception] = []
-
-    async def work() -> None:
-        try:
-            for item in remaining:
-                await act(item)
-        except (Error, _HistoryChanged) as error:
-            errors.append(error)
-            workers.cancel_scope.cancel()
-
-    async with anyio.create_task_group() as workers:
-        for _ in range(min(tasks, len(items))):
-            workers.start_soon(work)
-    if errors:
-        raise errors[0]
-
-
-def _raise(error: BankError) -> NoReturn:
-    """End a watch at an outage. The bank may come back from a backup, so its history is checked before the next one."""
+def _end_watch(error: BankError) -> NoReturn:
+    """Raise the error of an outage, so that it is saved for `status`. A watch would only try again."""
     raise error

@@ -18,11 +18,12 @@ from bankd.values.json_result import json_result
 from bankd.webhooks.events import RESTORED, TYPES, Event, EventReader
 from bankd.webhooks.file import Content, Progress, WebhookFile, new_secret
 from bankd.webhooks.positions import has_survived, last_change_up_to, place_of, read_page
-from bankd.webhooks.receiver import checked_url, without_password
+from bankd.webhooks.receiver import checked_url, without_secrets
 from bankd.webhooks.sender import SILENCE_S_MAX, Sender, require_same_bank
 
 CONCURRENCY_MAX: Final = 100
 SECRETS_MAX: Final = 5  # Each request has a signature for each.
+FIRST_SAVE_S: Final = 2.0
 STATUS_PAGES_MAX: Final = 20  # `status` counts the events in this many pages of changes.
 
 _log: Final = logging.getLogger("bankd.webhooks")
@@ -33,17 +34,17 @@ _log: Final = logging.getLogger("bankd.webhooks")
 class WebhookStatus:
     """The state of a webhook. `waiting` and `lag_ms` are None if the bank was not asked, or was restored."""
 
-    url: str  # without a user name and password
+    url: str  # without its user name, password and query
     types: tuple[str, ...]  # empty means all
     position: str  # every event up to here was accepted or skipped
     running: bool
     stuck: bool  # an event is failing, the bank cannot be read, or the sender has stopped with an error or hangs
-    waiting: int | None = None  # the events behind `position`, among the next 20,000 changes
+    waiting: int | None = None  # the events after `position`, among the next 20,000 changes
     more: bool = False  # there are more changes than those
     lag_ms: int | None = None  # the age of the oldest of these events; 0 if there is none
-    last_error: str | None = None  # also after it was overcome
+    last_error: str | None = None  # also if deliveries work again
     last_error_ns: int | None = None  # its time, in nanoseconds since 1970 UTC
-    skipped: tuple[str, ...] = ()  # the ids of the events that `skip` has passed
+    skipped: tuple[str, ...] = ()  # the ids of the skipped events
 
     @property
     def ok(self) -> bool:
@@ -128,15 +129,16 @@ class Webhook:
         Raises:
           WebhookStopped: this is another bank.
         """
+        if was_silent := self._is_silent():  # A sender that has just started has not saved yet.
+            await anyio.sleep(FIRST_SAVE_S)
         is_running, content = self._file.is_running(), self._file.read()
         progress = content.progress
-        silence_s = (time.time_ns() - progress.saved_ns) / 1e9
         status = WebhookStatus(
-            url=without_password(content.url),
+            url=without_secrets(content.url),
             types=tuple(content.types),
             position=progress.position,
             running=is_running,
-            stuck=progress.is_stuck or (is_running and silence_s > SILENCE_S_MAX),
+            stuck=progress.is_stuck or (was_silent and self._is_silent()),
             last_error=progress.error or None,
             last_error_ns=progress.error_ns or None,
             skipped=tuple(content.skipped),
@@ -163,13 +165,13 @@ class Webhook:
         return secret
 
     def skip(self) -> str:
-        """Pass the first event that is failing, and return its id, which stays in the file. The webhook may be running.
+        """Skip the first event that is failing, and return its id, which stays in the file. The webhook may be running.
 
         If `run` has stopped because of a restore, accept the loss instead, and return "bank.restored". The next run
         sends that event first.
 
         Raises:
-          ValueError: no event is failing. The next one would be lost without a try, so nothing is skipped.
+          ValueError: no event is failing, or the failing one is "bank.restored". Nothing is skipped.
         """
         if self._file.read().progress.lost_after:
             with self._file.running():
@@ -177,10 +179,19 @@ class Webhook:
             return RESTORED
         return self._file.change(self._skip_failing).skipped[-1]
 
+    def _is_silent(self) -> bool:
+        silence_s = (time.time_ns() - self._file.read().progress.saved_ns) / 1e9
+        return silence_s > SILENCE_S_MAX and self._file.is_running()
+
     def _skip_failing(self, content: Content) -> Content:
         failing = content.progress.failing
         if not failing or failing in content.skipped:
             raise self._nothing_to_skip()
+        if content.progress.restored_event is not None:
+            raise ValueError(
+                f"{RESTORED} cannot be skipped, because the receiver has events that the bank has lost: let the "
+                "receiver undo those, and answer with a 2xx status"
+            )
         return attrs.evolve(content, skipped=[*content.skipped, failing])
 
     def _accept_loss(self, content: Content) -> Content:
@@ -188,7 +199,7 @@ class Webhook:
         if not (last := progress.lost_after):  # Another process was faster.
             raise self._nothing_to_skip()
         progress.go_back(last)
-        # The notice of an earlier restore may not have been sent yet.
+        # The event for an earlier restore may not have been sent yet.
         progress.restored_to = min(last, progress.restored_to or last, key=place_of)
         progress.restored_ns = time.time_ns()
         progress.lost_after, progress.failing, progress.is_stuck = "", "", False
@@ -228,12 +239,18 @@ async def _first_progress(bank: BankClient, start: str) -> Progress:
         page = await read_page(bank, after)
     except NotAllowed as error:
         raise _explained(error) from None
-    position = await last_change_up_to(bank, after or page.position)
-    if page.rollback is not None:
+    if (rollback := page.rollback) is not None and not rollback.may_have_missed:
         raise ValueError(
-            f"the bank was restored, and has lost the changes after {page.rollback.last_position}: let the receiver "
-            "undo its events after that position, and begin there"
+            f"the bank was restored, and has lost the changes after {rollback.last_position}: let the receiver undo "
+            "its events after that position, and begin there"
         )
+    # A node does not notice every lost position. Only one with its letters can be compared.
+    if after is not None and (rollback is not None or ("-" in after and not await has_survived(bank, after))):
+        raise ValueError(
+            f"the bank was restored, and has lost the change at {after}: begin at the receiver's last position that "
+            "this command accepts, and let the receiver undo its later events"
+        )
+    position = await last_change_up_to(bank, after or page.position)
     # The receiver has the events up to a position that was given, so a restore must not lose them unnoticed.
     has_events = after is not None and place_of(position)[1]
     return Progress(start=position, position=position, sent=position if has_events else "0")
@@ -243,8 +260,8 @@ async def _waiting_events(bank: BankClient, content: Content) -> tuple[list[Even
     """Return the events that are not delivered yet, as far as `status` reads, and the last page that it has read."""
     reader = EventReader(content.progress.position, content.types)
     page = await read_page(bank, reader.first_after, PAGE_RECORDS_MAX)
-    notice = content.progress.notice
-    events = ([] if notice is None else [notice]) + reader.read(page)
+    restored = content.progress.restored_event
+    events = ([] if restored is None else [restored]) + reader.read(page)
     for _ in range(STATUS_PAGES_MAX - 1):
         if not page.more:
             break

@@ -5,17 +5,21 @@ import json
 import os
 import ssl
 import time
+from base64 import b64encode
 from itertools import islice
 from threading import Barrier
 
+import attrs
 import pytest
 
 from bankd import TransferRequest, open_bank, open_bank_async
-from bankd.errors import FileUnusable, WebhookStopped
+from bankd.client.drivers import watch
+from bankd.errors import ConfigInvalid, FileUnusable, WebhookStopped
 from bankd.local import free_ports
 from bankd.webhooks import Webhook, sender
 from bankd.webhooks import receiver as posting
 from bankd.webhooks import webhook as calls
+from bankd.webhooks.file import WebhookFile
 from tests.waiting import GIVE_UP_S
 from tests.webhooks.receivers import endless, hang, hang_up, name_of, receiving, running, send_all, trickle, until
 from tests.wire.tls.certificates import Certificates, node
@@ -214,7 +218,54 @@ async def test_a_frozen_sender_counts_as_stuck(shop, receiver, monkeypatch):
         await until(lambda: receiver.requests)
         assert (await webhook.status()).ok
         monkeypatch.setattr(calls, "SILENCE_S_MAX", -1)
+        monkeypatch.setattr(calls, "FIRST_SAVE_S", 0)
         assert (await webhook.status()).stuck
+
+
+async def test_a_sender_that_has_not_saved_yet_is_not_stuck(shop, path, monkeypatch):
+    _, webhook = shop
+    file = WebhookFile(path)
+
+    async def save(_seconds):
+        file.change(
+            lambda content: attrs.evolve(content, progress=attrs.evolve(content.progress, saved_ns=time.time_ns()))
+        )
+
+    monkeypatch.setattr(calls.anyio, "sleep", save)
+    with file.running():
+        assert (await webhook.status()).ok
+
+
+@pytest.mark.faults
+async def test_an_idle_sender_keeps_saving(add, path, monkeypatch):
+    monkeypatch.setattr(watch, "WAIT_S", 0.02)
+    monkeypatch.setattr(sender, "IDLE_SAVE_S", 0.02)
+    saves = set()
+    async with open_bank_async(":memory:") as bank, running(await add(bank), bank):
+        await until(lambda: saves.add(json.loads(path.read_text())["progress"]["saved_ns"]) or len(saves) > 6)
+
+
+async def test_a_password_reaches_the_receiver_and_no_log(add, async_bank, receiver, caplog):
+    caplog.set_level("INFO")
+    await async_bank.create_account("ann")
+    await send_all(
+        webhook := await add(async_bank, url=receiver.url.replace("//", "//me:s%403@") + "?key=k"), async_bank
+    )
+    [request] = receiver.requests
+    assert (request.headers["Authorization"], request.path) == (
+        f"Basic {b64encode(b'me:s@3').decode()}",
+        "/events?key=k",
+    )
+    assert ("HTTP Request" in caplog.text, "me:" in caplog.text) == (True, False)
+    assert (await webhook.status()).url == receiver.url
+
+
+async def test_a_missing_file_of_certificates_is_named_in_the_status(shop, monkeypatch):
+    bank, webhook = shop
+    monkeypatch.setenv("SSL_CERT_FILE", "missing.pem")
+    with pytest.raises(ConfigInvalid, match="SSL_CERT_FILE"):
+        await webhook.run(bank)
+    assert "SSL_CERT_FILE" in (await webhook.status()).last_error
 
 
 @pytest.mark.slow
@@ -266,6 +317,8 @@ DAMAGES = {
     "not the file of a webhook": lambda text: "[]",
     "damaged, or": lambda text: text.replace("whsec_", "whsec_!"),
     "or is not": lambda text: text.replace('"position": "', '"position": "x'),
+    "has a wrong url": lambda text: text.replace("/events", "x/events"),
+    "larger than the limit": lambda text: text + " " * 2**22,
     "newer release": lambda text: text.replace('"format": 1', '"format": 2'),
     "unencrypted": lambda text: text.replace("127.0.0.1", "shop.example"),
 }

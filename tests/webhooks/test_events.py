@@ -22,7 +22,7 @@ from tests.webhooks.receivers import name_of, running, send_all, until
 
 PAID, CAPTURED, OPENED = "payment.succeeded", "hold.captured", "account.opened"
 H1 = {"source": "ann", "target": "shop"}
-# The legs of each transaction, and the types of its event, worked out by hand.
+# The legs of each transaction, and the types of its event.
 STORY = {
     "pay": ([legs.transfer("ann", "shop", 100)], [PAID]),
     "split": ([legs.transfer("ann", "shop", 100), legs.transfer("shop", "fees", 3)], [PAID]),

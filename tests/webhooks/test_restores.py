@@ -10,11 +10,14 @@ from itertools import count
 import anyio
 import pytest
 
-from bankd import TransferRequest, open_bank_async
+from bankd import BankClient, TransferRequest, open_bank_async
 from bankd.cli.main import main
-from bankd.errors import BankError, Exit, WebhookStopped
+from bankd.client.drivers import watch
+from bankd.errors import AccountExists, BankError, Exit, WebhookStopped
+from bankd.local import LocalCluster
 from bankd.webhooks import Webhook, sender
 from tests.bankctl.harness import bankctl
+from tests.waiting import GIVE_UP_S, SHORT_S
 from tests.webhooks.receivers import name_of, order_of, running, send_all, until
 
 pytestmark = pytest.mark.usefixtures("short_pauses")
@@ -153,19 +156,117 @@ async def test_the_file_says_that_an_event_was_sent_before_it_arrives(add, recei
 
 
 @pytest.mark.slow
-async def test_a_position_that_was_given_counts_as_sent(history, add, path, receiver):
+@pytest.mark.parametrize("how", ["restore", "copy"])
+@pytest.mark.usefixtures("age")
+async def test_a_position_that_was_given_counts_as_sent_and_a_lost_one_is_refused(history, add, path, receiver, how):
     await history.pay()
     backup = history.copy()
     await history.pay()
     async with history.open() as bank:
         last = (await bank.list_changes(after=0)).changes[-1].position
         webhook = await add(bank, last)
-    await history.go_back(backup, "restore")
+    await history.go_back(backup, how)
+    for _ in range(3):
+        await history.pay(4)
     async with history.open() as bank:
         with pytest.raises(WebhookStopped, match="was restored"):
             await webhook.run(bank)
-        with pytest.raises(ValueError, match="was restored"):
+        with pytest.raises((ValueError, BankError), match="was restored"):
             await Webhook(path.with_name("new")).add(bank, receiver.url, start=last)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("start", ["start", "now"])
+async def test_an_older_history_from_the_same_backup_is_not_taken_for_the_one_that_was_sent(
+    history, add, receiver, start
+):
+    await history.pay()
+    first = history.copy()
+    await history.go_back(first, "restore")
+    await history.pay()
+    older = history.copy()
+    await history.go_back(first, "restore")
+    async with history.open() as bank:
+        webhook = await add(bank, start, types=["payment.succeeded"])
+    await history.pay(2)
+    async with history.open() as bank:
+        await send_all(webhook, bank)
+    await history.go_back(older, "restore")
+    async with history.open() as bank:
+        with pytest.raises(WebhookStopped):
+            await webhook.run(bank)
+        webhook.skip()
+        await send_all(webhook, bank)
+    assert kept_by(receiver) == (["p0", "p1"] if start == "start" else ["p1"])
+
+
+@pytest.mark.slow
+async def test_the_event_of_a_restore_cannot_be_skipped_and_a_second_restore_moves_it_back(history, add, receiver):
+    backups = []
+    for _ in range(3):
+        await history.pay()
+        backups.append(history.copy())
+    async with history.open() as bank:
+        await send_all(webhook := await add(bank, types=["payment.succeeded"]), bank)
+    receiver.answer = lambda event: 400
+    for backup in backups[1], backups[0]:
+        await history.go_back(backup, "restore")
+        async with history.open() as bank:
+            with pytest.raises(WebhookStopped):
+                await webhook.run(bank)
+            webhook.skip()
+            async with running(webhook, bank) as warnings:
+                await until(lambda: warnings)
+                with pytest.raises(ValueError, match="cannot be skipped"):
+                    webhook.skip()
+    receiver.answer = lambda event: 204
+    del receiver.requests[3:]
+    async with history.open() as bank:
+        await send_all(webhook, bank)
+    assert kept_by(receiver) == ["p0"]
+
+
+@pytest.mark.tools
+@pytest.mark.processes
+async def test_a_running_sender_reports_an_outage_and_an_old_copy_of_a_folder(
+    add, receiver, path, tmp_path, monkeypatch
+):
+    monkeypatch.setattr(watch, "WAIT_S", 0.1)
+    with LocalCluster(tmp_path / "cluster", nodes=1) as cluster:
+        cluster.start()
+        [node] = cluster.nodes.values()
+        folder, copy = tmp_path / "cluster" / node.name, tmp_path / "copy"
+        async with BankClient(cluster.endpoints, timeout_s=GIVE_UP_S) as bank:
+            await bank.create_account("kept")
+            webhook = await add(bank)
+            async with BankClient(cluster.endpoints, timeout_s=SHORT_S) as hasty, running(webhook, hasty) as warnings:
+                await until(lambda: receiver.requests)
+                node.terminate()
+                await until(lambda: warnings and json.loads(path.read_text())["progress"]["is_stuck"])
+                assert "the bank cannot be read" in (await webhook.status()).last_error
+                shutil.copytree(folder, copy)
+                node.start()
+                await bank.create_account("lost")
+                await until(lambda: len(receiver.accepted) == 2)
+
+            async def put_copy_back():
+                await bank.create_account("also lost")
+                await until(lambda: len(receiver.accepted) == 3)
+                node.terminate()
+                shutil.rmtree(folder)
+                shutil.copytree(copy, folder)
+                node.start()
+                with cluster.client(timeout_s=GIVE_UP_S) as other:  # This blocks the sender meanwhile.
+                    for _ in range(5):  # The log passes the sender's position without a change.
+                        with pytest.raises(AccountExists):
+                            other.create_account("kept")
+                    other.create_account("new")
+
+            async with anyio.create_task_group() as tasks:
+                tasks.start_soon(put_copy_back)
+                with anyio.fail_after(2 * GIVE_UP_S), pytest.raises(WebhookStopped, match="was restored"):
+                    await webhook.run(bank)
+    assert receiver.names == ["kept", "lost", "also lost"]
 
 
 @pytest.mark.parametrize("start", ["start", "now"])
