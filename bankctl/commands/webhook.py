@@ -1,9 +1,11 @@
 """`webhook`: post the bank's events to another service. bankd/webhooks does the work."""
 
+import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
 from itertools import chain
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from bankctl.errors import OutOfTime, Reached, failure_of_exception, needing_extra, usage
@@ -14,13 +16,14 @@ from bankctl.printing.columns import INT, MILLIS, TEXT, TIME, WORD, YES_NO, Colu
 from bankctl.printing.output import Record, one_line
 from bankctl.session.command_context import LOOK_UP_S, CommandContext
 from bankd.base.terminal.parameters import argument, option
-from bankd.base.text.shell import shell_command
 from bankd.base.text.units import rough_duration
 from bankd.errors import BankError, Error, Exit
 
 if TYPE_CHECKING:
     from bankd.client import BankClient
     from bankd.webhooks import Webhook, WebhookStatus
+
+REOPEN_S: Final = 1.0
 
 SECRET: Final = (Column("file", TEXT), Column("secret", WORD))
 SKIPPED: Final = (Column("file", TEXT), Column("skipped", WORD))
@@ -95,7 +98,7 @@ def add_webhook(
     add = partial(_open(file).add, url=url, start=start, types=types, allow_remote_plaintext=allow_remote_plaintext)
     with _wrong_input("no file was written"):
         secret = _with_bank(context, add)
-    _print_secret(context, file, secret, f"to send events: {shell_command('bankctl webhook run', file)}")
+    _print_secret(context, file, secret, "bankctl webhook run sends the events")
     return Exit.OK
 
 
@@ -118,19 +121,40 @@ def run_webhook(context: CommandContext, *, file: str, concurrency: int) -> Exit
 
     Each event arrives at least once, and in the order of the log. An event is repeated until the receiver answers with
     a 2xx status, after pauses that grow from 1 s to 60 s. While the bank cannot be reached, it warns and keeps trying.
+    With --data, a bank with an archive is read only while its application is running.
 
     The exit code is 8 if a restore has lost events that were sent, or if the receiver answers 410.
     """
-    run = partial(_open(file).run, concurrency=concurrency, warn=partial(context.printer.warn_now, fields={}))
+    opened = _open(file)
+    from bankctl.session.tasks import run_tasks
+    from bankd.webhooks.sender import NOT_SERVED
+
+    warn, last_reason = partial(context.printer.warn_now, fields={}), ""
+
+    def note_wait(reason: str) -> None:
+        nonlocal last_reason
+        if reason != last_reason:
+            warn(f"the webhook waits: {NOT_SERVED[reason]}")
+        last_reason = reason
+
+    run_tasks(opened.status)  # Refuse a missing file before any wait.
     context.reached = Reached("the webhook is stopped", "run the command again to send the remaining events")
-    with _wrong_input("correct --concurrency"):
-        while True:
+    while True:
+        # This process must not host a bank that its application has left. That would hinder the application's return.
+        if _lacks_shipper(context):
+            note_wait("NO_BACKUP")
+        else:
             try:
-                _with_bank(context, run)
+                with _wrong_input("correct --concurrency"):
+                    _with_bank(context, partial(opened.run, concurrency=concurrency, standby=False, warn=warn))
             except BankError as error:
-                # A restored cluster refuses the old client. A new one finds out what was lost.
-                if error.reason != "WRONG_CLUSTER" or _is_new_client_refused(context):
+                context.close_folder()
+                if error.reason in NOT_SERVED:
+                    note_wait(error.reason)
+                # A restored cluster and a replaced folder refuse the old client. A new one finds out what was lost.
+                elif error.reason not in ("WRONG_CLUSTER", "DATA_DIR_FOREIGN") or _is_new_client_refused(context):
                     raise
+        time.sleep(context.at_most_s(REOPEN_S))
 
 
 @webhook.command("status", examples=("webhook status shop.webhook", "webhook status shop.webhook -o json"))
@@ -215,6 +239,14 @@ def _with_bank[T](context: CommandContext, call: "Callable[[BankClient], Awaitab
             return await call(client)
 
     return run_in_time(context, main)
+
+
+def _lacks_shipper(context: CommandContext) -> bool:
+    if context.options.data is None or context.options.no_backup_wait:
+        return False
+    from bankd.embedded.backup_locks import lacks_shipper
+
+    return lacks_shipper(Path(context.options.data))
 
 
 def _is_new_client_refused(context: CommandContext) -> bool:

@@ -100,8 +100,13 @@ class CommandContext:
         self.stop_explaining()
         if self._bank is not None:
             self._bank.close()
+        self.close_folder()
+
+    def close_folder(self) -> None:
+        """Stop using the folder of --data, whose clients must be closed. The next client opens it again."""
         if self._node is not None:
             self._node.close()
+            self._node = None
 
     def stop_explaining(self) -> None:
         """Stop the Explainer, so that it prints no note about a slow call."""

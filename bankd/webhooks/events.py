@@ -92,13 +92,18 @@ class Event:
 
 
 class EventReader:
-    """Makes the events after a position out of pages of changes. `types` selects events, and empty means all."""
+    """Makes the events after a position out of pages of changes. `types` selects events, and empty means all.
 
-    def __init__(self, after: str, types: Collection[str]) -> None:
+    Where the history continues after a restore, it adds `bank.restored`, unless that position is `reported` already.
+    The receiver may have lost events that the webhook does not know of, because its file was lost or restored, too.
+    """
+
+    def __init__(self, after: str, types: Collection[str], reported: str = "") -> None:
         self.position = after  # All events up to here have been returned.
         self.restores: list[list[str]] = []  # the changes right before and after each restore up to there
         self._after = place_of(after)
         self._types = frozenset(types or TYPES)
+        self._reported = reported
         self._unfinished: list[Change] = []  # the changes of an entry that may go on in the next page
 
     @property
@@ -110,14 +115,18 @@ class EventReader:
         changes = [*self._unfinished, *page.changes]
         entries = [list(entry) for _, entry in groupby(changes, attrgetter("index"))]
         self._unfinished = entries.pop() if page.more and entries else []
-        events = [event for entry in entries for event in _events_of(entry) if not self._types.isdisjoint(event.types)]
-        if entries and entries[0][0].index == self._after[0]:
-            events = [event for event in events if place_of(event.position) > self._after]
+        events = []
         for entry in entries:
             if generation_of(entry[0].position) > generation_of(self.position):
                 self.restores.append([self.position, entry[0].position])
+                if self.position != self._reported:
+                    events.append(Event([RESTORED], self.position, entry[0].time_ns))
+            events += filter(self._is_wanted, _events_of(entry))
             self.position = entry[-1].position
         return events
+
+    def _is_wanted(self, event: Event) -> bool:
+        return not self._types.isdisjoint(event.types) and place_of(event.position) > self._after
 
 
 def _events_of(entry: Sequence[Change]) -> list[Event]:

@@ -72,8 +72,8 @@ class Progress:
     # For each restore in the history that was read, the last change before it and the first change after it.
     restores: list[list[str]] = attrs.field(factory=list, validator=deep_iterable(_is_restore, _LIST))
     lost_after: str = attrs.field(default="", validator=_TEXT)  # A restore has lost the sent events after this one.
-    restored_to: str = attrs.field(default="", validator=_TEXT)  # `bank.restored` is due, with this position.
-    restored_ns: int = attrs.field(default=0, validator=instance_of(int))  # the time of that event
+    restored_to: str = attrs.field(default="", validator=_TEXT)  # the position of the last `bank.restored` of `skip`
+    restored_ns: int = attrs.field(default=0, validator=instance_of(int))  # its time, until it is delivered
     failing: str = attrs.field(default="", validator=_TEXT)  # the id of the first event whose last try has failed
     is_stuck: bool = attrs.field(default=False, validator=instance_of(bool))  # `error` still lasts.
     error: str = attrs.field(default="", validator=_TEXT)  # the last one
@@ -84,7 +84,7 @@ class Progress:
     @property
     def restored_event(self) -> Event | None:
         """The event `bank.restored`, if it is due."""
-        return Event([RESTORED], self.restored_to, self.restored_ns) if self.restored_to else None
+        return Event([RESTORED], self.restored_to, self.restored_ns) if self.restored_ns else None
 
     def raise_sent(self, position: str) -> None:
         self.sent = max(self.sent, position, key=place_of)
@@ -108,6 +108,10 @@ class Content:
     secrets: list[str] = attrs.field(validator=[deep_iterable(_is_secret, _LIST), min_len(1)], repr=False)  # new first
     skipped: list[str] = attrs.field(factory=list, validator=deep_iterable(_TEXT, _LIST))  # ids of events
     progress: Progress
+
+
+class FileInUse(FileUnusable):
+    """Another process holds a lock of the file."""
 
 
 class WebhookFile:
@@ -183,7 +187,7 @@ class WebhookFile:
                 inherit_access(path, self._path, is_secret=True)
             while not _try_lock(descriptor, path):
                 if time.monotonic() > give_up_at:
-                    raise FileUnusable(f"{self.name} is in use: {if_held}")
+                    raise FileInUse(f"{self.name} is in use: {if_held}")
                 time.sleep(LOCK_POLL_S)
             yield
         finally:

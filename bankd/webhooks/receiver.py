@@ -77,8 +77,9 @@ def new_client(url: httpx2.URL, connections: int) -> httpx2.AsyncClient:
             transport=httpx2.AsyncHTTPTransport(limits=limits) if _is_local(url) else None,
         )
     except (OSError, ValueError, ImportError, httpx2.InvalidURL) as error:
+        # The error's own text may show a proxy's password.
         advice = "check the variables SSL_CERT_FILE, SSL_CERT_DIR, HTTPS_PROXY, HTTP_PROXY and ALL_PROXY"
-        raise ConfigInvalid(f"no HTTP client can be made: {error} ({advice})") from None
+        raise ConfigInvalid(f"no HTTP client can be made: {type(error).__name__} ({advice})") from None
 
 
 async def post(client: httpx2.AsyncClient, url: httpx2.URL, message: Message, secrets: Sequence[str]) -> Failure | None:
@@ -102,6 +103,8 @@ async def post(client: httpx2.AsyncClient, url: httpx2.URL, message: Message, se
                 async for _ in response.aiter_raw():
                     if response.num_bytes_downloaded > BODY_BYTES_MAX:
                         timeout.cancel()  # With `break`, the client would leave its inner generators open.
+    except httpx2.ProxyError as error:
+        cause = f"the proxy has refused the request: {error!s:.200}"
     except (httpx2.HTTPError, httpx2.InvalidURL, OSError) as error:
         cause = f"the request failed: {str(_system_error(error) or error) or type(error).__name__:.200}"
     if response is None:

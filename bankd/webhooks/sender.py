@@ -11,9 +11,10 @@ Two positions in the file make the guarantees:
 
 import random
 import time
-from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
+from collections.abc import AsyncGenerator, Callable, Iterator, Mapping, Sequence
 from contextlib import aclosing, suppress
 from copy import copy
+from itertools import groupby
 from secrets import token_hex
 from typing import Final, NoReturn, cast
 
@@ -25,7 +26,7 @@ import httpx2
 from bankd.base.text.shell import shell_command
 from bankd.client import BankClient, ChangesPage, Hold
 from bankd.client.toolkit.tasks import for_each
-from bankd.errors import BankError, Error, FileUnusable, WebhookStopped
+from bankd.errors import BankError, FileUnusable, NodeError, WebhookStopped
 from bankd.types import LINEARIZABLE
 from bankd.webhooks import receiver
 from bankd.webhooks.events import RESTORED, Event, EventReader, Message
@@ -42,6 +43,11 @@ SAVE_AHEAD_EVENTS: Final = 200
 SAVE_S: Final = 1.0  # how often progress is saved, at most, apart from `sent`
 IDLE_SAVE_S: Final = 30.0  # An idle sender saves, too, so that `status` can tell it from a frozen one.
 SILENCE_S_MAX: Final = BACKOFF_S_MAX + receiver.TIMEOUT_S + 30.0  # the longest time between two saves
+# With these reasons, an embedded bank answers again after a deploy, or another instance does.
+NOT_SERVED: Final[Mapping[str, str]] = {
+    "BANK_REPLACED": "another instance has taken the bank over",
+    "NO_BACKUP": "no process ships the bank's folder to its archive, as an application with backup= does",
+}
 
 
 class _HistoryChanged(Exception):
@@ -85,8 +91,8 @@ class Sender:
                 while True:
                     await self._follow_until_outage(client)
                     await anyio.sleep(BANK_RETRY_S)
-        except Error as error:
-            self._note_error(str(error))
+        except (BankError, NodeError) as error:
+            self._note_error(NOT_SERVED.get(error.reason, str(error)))
             raise
         finally:
             with suppress(FileUnusable):  # The last save is still true. This one only spares repeats.
@@ -101,7 +107,7 @@ class Sender:
         except _HistoryChanged:
             pass
         except BankError as error:
-            if not (error.retryable or error.reason == "POSITION_UNKNOWN"):
+            if error.reason in NOT_SERVED or not (error.retryable or error.reason == "POSITION_UNKNOWN"):
                 raise
             cause = f"the bank cannot be read: {error}"
             if not self._progress.is_stuck or cause != self._progress.error:
@@ -133,9 +139,9 @@ class Sender:
         progress = self._progress
         if (event := progress.restored_event) is not None:
             await self._deliver(client, event.message(), ahead=event.position)
-            progress.restored_to, progress.restored_ns = "", 0
+            progress.restored_ns = 0
             await self._save()
-        reader, last_read = EventReader(progress.position, self._types), progress.position
+        reader, last_read = EventReader(progress.position, self._types, progress.restored_to), progress.position
         pages = self._bank.watch_pages(
             after=reader.first_after, kinds=ALL_KINDS, read=LINEARIZABLE, on_error=_end_watch
         )
@@ -147,8 +153,9 @@ class Sender:
                 last_read = page.changes[-1].position if page.changes else last_read
                 events = reader.read(page)
                 progress.add_restores(reader.restores)
-                if events:
-                    await self._deliver_all(client, await self._messages_of(events))
+                # An event that overtook `bank.restored` would be undone by the receiver, so that one is sent alone.
+                for is_restore, group in groupby(await self._messages_of(events), lambda one: one.type == RESTORED):
+                    await self._deliver_all(client, list(group), 1 if is_restore else self._concurrency)
                 progress.position = reader.position
                 if events and not page.more:
                     await self._save()
@@ -168,7 +175,7 @@ class Sender:
 
     # Sending
 
-    async def _deliver_all(self, client: httpx2.AsyncClient, messages: Sequence[Message]) -> None:
+    async def _deliver_all(self, client: httpx2.AsyncClient, messages: Sequence[Message], concurrency: int) -> None:
         done: set[int] = set()
         passed = 0  # This many messages at the front are done.
 
@@ -182,7 +189,7 @@ class Sender:
                 passed += 1
             await self._save_after(SAVE_S)
 
-        await for_each(range(len(messages)), deliver, self._concurrency)
+        await for_each(range(len(messages)), deliver, concurrency)
 
     async def _deliver(self, client: httpx2.AsyncClient, message: Message, ahead: str) -> None:
         """Post an event until it is accepted or skipped. If `sent` must be saved first, it is moved up to `ahead`."""

@@ -13,16 +13,18 @@ import attrs
 from bankd.base.text.shell import shell_command
 from bankd.client import BankClient, ChangesPage
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX
-from bankd.errors import NotAllowed
+from bankd.errors import BankError, NotAllowed
 from bankd.values.json_result import json_result
 from bankd.webhooks.events import RESTORED, TYPES, Event, EventReader
-from bankd.webhooks.file import Content, Progress, WebhookFile, new_secret
+from bankd.webhooks.file import Content, FileInUse, Progress, WebhookFile, new_secret
 from bankd.webhooks.positions import has_survived, last_change_up_to, place_of, read_page
 from bankd.webhooks.receiver import checked_url, without_secrets
-from bankd.webhooks.sender import SILENCE_S_MAX, Sender, require_same_bank
+from bankd.webhooks.sender import NOT_SERVED, SILENCE_S_MAX, Sender, require_same_bank
 
 CONCURRENCY_MAX: Final = 100
 SECRETS_MAX: Final = 5  # Each request has a signature for each.
+STANDBY_POLL_S: Final = 0.25
+HANDOVER_S: Final = 2.0  # how long a sender without a bank leaves the file to others
 FIRST_SAVE_S: Final = 2.0
 STATUS_PAGES_MAX: Final = 20  # `status` counts the events in this many pages of changes.
 
@@ -100,7 +102,7 @@ class Webhook:
         return content.secrets[0]
 
     async def run(
-        self, bank: BankClient, *, concurrency: int = 1, warn: Callable[[str], None] | None = None
+        self, bank: BankClient, *, concurrency: int = 1, standby: bool = True, warn: Callable[[str], None] | None = None
     ) -> NoReturn:
         """Send events until the task is cancelled. It outlasts outages of the receiver and of the bank.
 
@@ -108,20 +110,43 @@ class Webhook:
         once, and events arrive in any order. `warn` gets a message for each failure. By default these are logged to
         "bankd.webhooks".
 
+        With `standby`, the call waits while another process runs the file, another instance has taken an embedded bank
+        over, or no process ships that bank to its archive. Otherwise it raises.
+
         Raises:
-          FileUnusable: the file is missing, or another process runs it.
+          FileUnusable: the file is missing.
           WebhookStopped: a restore has lost events that were sent, this is another bank, or the receiver answered 410.
           BankError: trying again cannot help. After a restore the reason is "WRONG_CLUSTER": run it with a new client.
         """
         _require_async(bank)
         if not 1 <= concurrency <= CONCURRENCY_MAX:
             raise ValueError(f"concurrency must be from 1 to {CONCURRENCY_MAX}, not {concurrency}")
-        with ExitStack() as stack:
-            await anyio.to_thread.run_sync(stack.enter_context, self._file.running())
+        warn, last_cause = warn or _log.warning, ""
+        while True:
+            with ExitStack() as stack:
+                await self._take_file(stack, standby=standby)
+                try:
+                    await Sender(self._file, bank, concurrency, warn).run()
+                except NotAllowed as error:
+                    raise _explained(error) from None
+                except BankError as error:
+                    if (cause := NOT_SERVED.get(error.reason)) is None or not standby:
+                        raise
+            # The file is free now, so that the instance which has the bank can take it.
+            if cause != last_cause:
+                warn(f"the webhook waits: {cause}")
+            last_cause = cause
+            await anyio.sleep(HANDOVER_S)
+
+    async def _take_file(self, stack: ExitStack, *, standby: bool) -> None:
+        while True:
             try:
-                await Sender(self._file, bank, concurrency, warn or _log.warning).run()
-            except NotAllowed as error:
-                raise _explained(error) from None
+                return await anyio.to_thread.run_sync(stack.enter_context, self._file.running())
+            except FileInUse:
+                if not standby:
+                    raise
+            while self._file.is_running():  # noqa: ASYNC110 - another process holds the lock
+                await anyio.sleep(STANDBY_POLL_S)
 
     async def status(self, bank: BankClient | None = None) -> WebhookStatus:
         """Return the state of the webhook, which any process may be running. Without `bank`, the lag is left out.
@@ -171,7 +196,7 @@ class Webhook:
         sends that event first.
 
         Raises:
-          ValueError: no event is failing, or the failing one is "bank.restored". Nothing is skipped.
+          ValueError: no event is failing, or the failing one reports a loss that `run` has found. Nothing is skipped.
         """
         if self._file.read().progress.lost_after:
             with self._file.running():
@@ -199,9 +224,7 @@ class Webhook:
         if not (last := progress.lost_after):  # Another process was faster.
             raise self._nothing_to_skip()
         progress.go_back(last)
-        # The event for an earlier restore may not have been sent yet.
-        progress.restored_to = min(last, progress.restored_to or last, key=place_of)
-        progress.restored_ns = time.time_ns()
+        progress.restored_to, progress.restored_ns = last, time.time_ns()
         progress.lost_after, progress.failing, progress.is_stuck = "", "", False
         return content
 
@@ -258,7 +281,7 @@ async def _first_progress(bank: BankClient, start: str) -> Progress:
 
 async def _waiting_events(bank: BankClient, content: Content) -> tuple[list[Event], ChangesPage]:
     """Return the events that are not delivered yet, as far as `status` reads, and the last page that it has read."""
-    reader = EventReader(content.progress.position, content.types)
+    reader = EventReader(content.progress.position, content.types, content.progress.restored_to)
     page = await read_page(bank, reader.first_after, PAGE_RECORDS_MAX)
     restored = content.progress.restored_event
     events = ([] if restored is None else [restored]) + reader.read(page)

@@ -34,7 +34,9 @@ GUIDE = ROOT / "docs/guide/webhooks.md"
 HURRIED = """
 import sys
 from bankctl.__main__ import main
+from bankd.client.drivers import watch
 from bankd.webhooks import receiver, sender
+watch.WAIT_S = 0.5
 receiver.TIMEOUT_S = 0.5
 sender.BACKOFF_S_MIN = sender.BANK_RETRY_S = sender.SAVE_S = 0.02
 sender.BACKOFF_S_MAX = 0.2
@@ -202,17 +204,28 @@ def test_a_running_webhook_says_which_events_a_restored_node_has_lost(receiver, 
     assert receiver.names == ["kept", "lost", "bank.restored", "new"]
 
 
-def test_a_webhook_outlasts_the_restart_of_an_application_with_an_archive(receiver):
-    data = ("--data", "my-bank")
-    with open_bank("my-bank", shared=True, backup="archive") as bank:
+@pytest.mark.faults
+def test_a_webhook_beside_an_application_outlasts_its_restart_a_deploy_and_the_rollback(receiver):
+    def has_waited(cause):
+        wait_until("the sender waits", lambda: f"the webhook waits: {cause}" in Path("printed").read_text())
+
+    with open_bank("old", shared=True, backup="archive") as bank:
         bank.create_account("ann")
-        add(receiver, *data)
-    with sending(*data):
-        for name in "bob", "cy":
-            with open_bank("my-bank", shared=True, backup="archive") as bank:
-                bank.create_account(name)
-                wait_until_sent(*data)
-    assert receiver.names == ["ann", "bob", "cy"]
+        add(receiver, "--data", "old")
+    with sending("--data", "old"):
+        has_waited("no process ships")
+        with open_bank("old", shared=True, backup="archive") as old:
+            old.create_account("bob")
+            wait_until_sent("--data", "old")
+            with open_bank("new", backup="archive") as new:
+                new.create_account("cy")
+                has_waited("another instance")
+        with open_bank("new", backup="archive") as new:
+            new.create_account("dan")
+        with open_bank("old", shared=True, backup="archive") as old:
+            old.create_account("eve")
+            wait_until_sent("--data", "old")
+    assert receiver.names == ["ann", "bob", "cy", "dan", "eve"]
 
 
 @pytest.mark.faults

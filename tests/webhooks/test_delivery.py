@@ -11,10 +11,11 @@ from threading import Barrier
 
 import attrs
 import pytest
+import trio
 
 from bankd import TransferRequest, open_bank, open_bank_async
 from bankd.client.drivers import watch
-from bankd.errors import ConfigInvalid, FileUnusable, WebhookStopped
+from bankd.errors import Code, ConfigInvalid, FileUnusable, Refusal, Unavailable, WebhookStopped
 from bankd.local import free_ports
 from bankd.webhooks import Webhook, sender
 from bankd.webhooks import receiver as posting
@@ -196,7 +197,25 @@ async def test_only_one_sender_runs_a_file_by_any_name(shop, path, receiver, mon
     async with running(webhook, bank):
         await until(lambda: receiver.requests)
         with pytest.raises(FileUnusable, match="another process runs this webhook"):
-            await Webhook(link).run(bank)
+            await Webhook(link).run(bank, standby=False)
+
+
+async def test_a_second_sender_waits_and_takes_over(shop, path, receiver, monkeypatch):
+    bank, webhook = shop
+    monkeypatch.setattr("bankd.webhooks.file.RUN_WAIT_S", 0)
+    monkeypatch.setattr(calls, "STANDBY_POLL_S", 0.01)
+    second, polls = Webhook(path), []
+    is_running = second._file.is_running
+    monkeypatch.setattr(second._file, "is_running", lambda: polls.append(1) or is_running())
+    async with trio.open_nursery() as nursery:
+        async with running(webhook, bank):
+            await until(lambda: receiver.requests)
+            nursery.start_soon(second.run, bank)
+            await until(lambda: len(polls) > 2 and len(receiver.accepted) == 3)
+            assert receiver.arrivals == ["p0", "p1", "p2"]
+        await pay(bank, [3])
+        await until(lambda: receiver.names == ["p0", "p1", "p2", "p3"])
+        nursery.cancel_scope.cancel()
 
 
 @pytest.mark.parametrize("is_added_again", [False, True])
@@ -390,3 +409,25 @@ def test_a_task_of_asyncio_that_is_cancelled_saves_its_position_and_frees_the_fi
 
     status = asyncio.run(main())
     assert (status.running, status.waiting) == (False, 1)
+
+
+@pytest.mark.slow
+async def test_the_task_of_a_replaced_instance_leaves_the_file_to_the_new_one(
+    add, receiver, path, tmp_path, monkeypatch
+):
+    async def refuse(*_, **__):
+        raise Unavailable(Refusal(Code.UNAVAILABLE, "BANK_REPLACED", "taken over"))
+
+    async with (
+        open_bank_async(tmp_path / "bank", shared=True) as old,
+        open_bank_async(tmp_path / "bank", shared=True) as new,
+    ):
+        await old.create_account("ann")
+        async with running(await add(old), old) as warnings:
+            await until(lambda: receiver.accepted)
+            async with running(Webhook(path), new):
+                monkeypatch.setattr(old, "list_changes", refuse)
+                await new.create_account("bob")
+                await until(lambda: len(receiver.accepted) == 2)
+    assert receiver.arrivals == ["ann", "bob"]
+    assert warnings == ["the webhook waits: another instance has taken the bank over"]

@@ -49,6 +49,7 @@ STORY = {
     "part-fee": ([legs.capture("h1", 5, final=False, **H1), legs.transfer("shop", "fees", 1)], [PAID, CAPTURED]),
     "rest": ([legs.release("h1", **H1)], ["hold.released"]),
     "late": ([legs.capture("h1", 1, **H1)], ["payment.refused"]),
+    "dan": ([legs.open("dan")], [OPENED]),
     "bob": ([legs.open("bob", labels={"status": "new", "to": "x"})], [OPENED]),
     "welcome": ([legs.open("cy", exist_ok=True), legs.transfer("ann", "cy", 1)], [PAID, OPENED]),
     "again": ([legs.open("cy", exist_ok=True), legs.transfer("ann", "cy", 1)], [PAID]),
@@ -82,6 +83,8 @@ async def test_each_transaction_is_one_event_with_the_types_of_its_legs(add, rec
     assert [(name_of(event), event["types"]) for event in events] == EXPECTED
     assert all(event["type"] == event["types"][0] for event in events)
     assert len(receiver.requests) == len(events)
+    with_account = [event["data"]["account"] for event in events if "account" in event["data"]]
+    assert with_account == ["ann", "shop", "fees", "dan", "bob"]
 
 
 @pytest.mark.parametrize("types", [[PAID], [OPENED, "hold.placed"], ["payment.refused", "bank.restored"]])

@@ -105,7 +105,7 @@ async def test_run_stops_until_skip_and_then_first_says_what_still_holds(history
 
 
 @pytest.mark.slow
-async def test_a_restore_that_has_lost_only_unsent_events_is_a_warning(history, add, receiver):
+async def test_a_restore_that_has_lost_only_unsent_events_does_not_stop_the_webhook(history, add, receiver):
     await history.pay()
     backup = history.copy()
     async with history.open() as bank:
@@ -117,7 +117,30 @@ async def test_a_restore_that_has_lost_only_unsent_events_is_a_warning(history, 
     async with history.open() as bank:
         [warning] = await send_all(webhook, bank)
         assert await send_all(webhook, bank) == []
-    assert ("has lost no event that was sent" in warning, receiver.arrivals) == (True, ["p0", "p2"])
+    assert ("has lost no event that was sent" in warning, receiver.arrivals) == (True, ["p0", "bank.restored", "p2"])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("concurrency", [1, 4])
+async def test_a_receiver_is_told_although_the_file_was_restored_with_the_bank(
+    history, add, path, receiver, concurrency
+):
+    await history.pay()
+    async with history.open() as bank:
+        await send_all(webhook := await add(bank, types=["payment.succeeded"]), bank)
+    backup, old_file = history.copy(), path.read_text()
+    await history.pay()
+    async with history.open() as bank:
+        await send_all(webhook, bank)
+    await history.go_back(backup, "restore")
+    path.write_text(old_file)
+    await history.pay(3)
+    answers = [500]
+    receiver.answer = lambda event: answers.pop() if answers and event["type"] == "bank.restored" else 204
+    async with history.open() as bank:
+        await send_all(webhook, bank, concurrency=concurrency)
+    assert receiver.arrivals[2:4] == ["bank.restored"] * 2
+    assert sorted(kept_by(receiver)) == history.paid == ["p0", "p2", "p3", "p4"]
 
 
 @pytest.mark.slow
@@ -314,5 +337,5 @@ async def test_the_receiver_ends_with_the_payments_of_the_bank_after_any_restore
                 webhook.skip()
             sent = len(receiver.requests)
             await send_all(webhook, bank)
-        assert (receiver.arrivals[sent : sent + 1] == ["bank.restored"]) == has_lost
+        assert receiver.arrivals[sent : sent + 1] == ["bank.restored"] or not has_lost
         assert kept_by(receiver) == history.paid
