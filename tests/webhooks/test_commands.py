@@ -177,6 +177,7 @@ def test_a_reader_can_have_a_webhook_and_a_tenant_is_told_why_not(receiver, tmp_
         assert "use a token without --read-prefix" in ran.err
 
 
+@pytest.mark.nightly
 @pytest.mark.processes
 def test_a_running_webhook_says_which_events_a_restored_node_has_lost(receiver, tmp_path):
     with LocalCluster(tmp_path / "cluster", nodes=1) as cluster:
@@ -204,6 +205,7 @@ def test_a_running_webhook_says_which_events_a_restored_node_has_lost(receiver, 
     assert receiver.names == ["kept", "lost", "bank.restored", "new"]
 
 
+@pytest.mark.nightly
 @pytest.mark.faults
 def test_a_webhook_beside_an_application_outlasts_its_restart_a_deploy_and_the_rollback(receiver):
     def has_waited(cause):

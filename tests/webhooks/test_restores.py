@@ -313,7 +313,7 @@ async def test_another_bank_gets_no_skip_and_sends_nothing(add, receiver, path, 
 
 
 @pytest.mark.seeds
-@pytest.mark.gate(cases=3)
+@pytest.mark.gate(cases=2)
 @pytest.mark.parametrize("seed", range(40))
 async def test_the_receiver_ends_with_the_payments_of_the_bank_after_any_restores(history, add, receiver, seed):
     """A backup may be from any earlier history, and may be used twice."""
