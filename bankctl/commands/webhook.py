@@ -121,7 +121,7 @@ def run_webhook(context: CommandContext, *, file: str, concurrency: int) -> Exit
 
     Each event arrives at least once, and in the order of the log. An event is repeated until the receiver answers with
     a 2xx status, after pauses that grow from 1 s to 60 s. While the bank cannot be reached, it warns and keeps trying.
-    With --data, a bank with an archive is read only while its application is running.
+    With --data, it waits while no process ships a folder that has an archive.
 
     The exit code is 8 if a restore has lost events that were sent, or if the receiver answers 410.
     """

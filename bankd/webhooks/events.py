@@ -26,6 +26,7 @@ TYPES: Final[tuple[str, ...]] = (
     "hold.expired", "account.opened", "account.updated", "currency.added", "period.closed", "payment.refused",
 )  # fmt: skip
 RESTORED: Final = "bank.restored"
+RESTORED_ID_PREFIX: Final = "evt_restored_"
 
 # The other kinds change nothing: a check, the header of a transaction, and a leg that had nothing to move.
 _TYPE_OF_KIND: Final = {
@@ -67,7 +68,8 @@ class Event:
         """
         subject = self.rows[0].tx_id if self.rows else self.account and self.account.account
         identity = f"{place_of(self.position)} {self.time_ns} {subject}"
-        return f"evt_{blake2b(identity.encode(), digest_size=16).hexdigest()}"
+        prefix = RESTORED_ID_PREFIX if self.types[0] == RESTORED else "evt_"
+        return prefix + blake2b(identity.encode(), digest_size=16).hexdigest()
 
     @property
     def expired_hold(self) -> str:
@@ -94,16 +96,20 @@ class Event:
 class EventReader:
     """Makes the events after a position out of pages of changes. `types` selects events, and empty means all.
 
-    Where the history continues after a restore, it adds `bank.restored`, unless that position is `reported` already.
-    The receiver may have lost events that the webhook does not know of, because its file was lost or restored, too.
+    Where the history continues after a restore, it adds `bank.restored`. The receiver may have lost events that the
+    webhook does not know of, because its file was lost or restored, too. A restore mostly shows in the positions, but
+    an old copy of a folder does not. So `restored_to` is where the webhook last went back to. If the receiver has been
+    told of that already, `reported_in` is the bank's generation at that time.
     """
 
-    def __init__(self, after: str, types: Collection[str], reported: str = "") -> None:
+    def __init__(
+        self, after: str, types: Collection[str], restored_to: str = "", reported_in: int | None = None
+    ) -> None:
         self.position = after  # All events up to here have been returned.
         self.restores: list[list[str]] = []  # the changes right before and after each restore up to there
         self._after = place_of(after)
         self._types = frozenset(types or TYPES)
-        self._reported = reported
+        self._restored_to, self._reported_in = restored_to, reported_in
         self._unfinished: list[Change] = []  # the changes of an entry that may go on in the next page
 
     @property
@@ -117,10 +123,13 @@ class EventReader:
         self._unfinished = entries.pop() if page.more and entries else []
         events = []
         for entry in entries:
-            if generation_of(entry[0].position) > generation_of(self.position):
-                self.restores.append([self.position, entry[0].position])
-                if self.position != self._reported:
-                    events.append(Event([RESTORED], self.position, entry[0].time_ns))
+            first = entry[0]
+            generation = generation_of(first.position)
+            went_back = self.position == self._restored_to and place_of(first.position) > place_of(self.position)
+            if went_back or generation > generation_of(self.position):
+                self.restores.append([self.position, first.position])
+                if not (went_back and generation == self._reported_in):
+                    events.append(Event([RESTORED], self.position, first.time_ns))
             events += filter(self._is_wanted, _events_of(entry))
             self.position = entry[-1].position
         return events

@@ -16,7 +16,7 @@ from secrets import token_bytes
 from typing import Any, Final
 
 import attrs
-from attrs.validators import deep_iterable, in_, instance_of, min_len
+from attrs.validators import deep_iterable, in_, instance_of, min_len, optional
 
 from bankd.base.system.file_errors import open_secret, unreadable, unwritable
 from bankd.base.system.os_files import changed_ns, lock_file, open_file, sync_directory
@@ -24,7 +24,7 @@ from bankd.base.system.replaced_files import inherit_access
 from bankd.base.system.temporary import replace_files, write_new
 from bankd.base.text.units import byte_size
 from bankd.errors import FileUnusable
-from bankd.webhooks.events import RESTORED, TYPES, Event
+from bankd.webhooks.events import RESTORED, TYPES, Event, EventReader
 from bankd.webhooks.positions import place_of
 from bankd.webhooks.receiver import checked_url
 
@@ -64,7 +64,6 @@ def _is_restore(_owner: object, _field: object, restore: list[str]) -> None:
 class Progress:
     """How far a webhook has come. While a sender runs, only that sender changes it, in a copy of its own."""
 
-    start: str = attrs.field(validator=_is_position)  # where the webhook began
     position: str = attrs.field(validator=_is_position)  # Every event up to here was accepted, or skipped.
     # The receiver may have the events up to this position. It is saved before they are sent, so that even after a kill
     # the webhook knows whether a restore has lost any of them. "0" means that none was sent.
@@ -72,8 +71,9 @@ class Progress:
     # For each restore in the history that was read, the last change before it and the first change after it.
     restores: list[list[str]] = attrs.field(factory=list, validator=deep_iterable(_is_restore, _LIST))
     lost_after: str = attrs.field(default="", validator=_TEXT)  # A restore has lost the sent events after this one.
-    restored_to: str = attrs.field(default="", validator=_TEXT)  # the position of the last `bank.restored` of `skip`
-    restored_ns: int = attrs.field(default=0, validator=instance_of(int))  # its time, until it is delivered
+    restored_to: str = attrs.field(default="", validator=_TEXT)  # where the webhook last went back to
+    restored_ns: int = attrs.field(default=0, validator=instance_of(int))  # the time of a `bank.restored` that is due
+    reported_in: int | None = attrs.field(default=None, validator=optional(instance_of(int)))  # see `EventReader`
     failing: str = attrs.field(default="", validator=_TEXT)  # the id of the first event whose last try has failed
     is_stuck: bool = attrs.field(default=False, validator=instance_of(bool))  # `error` still lasts.
     error: str = attrs.field(default="", validator=_TEXT)  # the last one
@@ -92,12 +92,19 @@ class Progress:
     def add_restores(self, restores: Sequence[list[str]]) -> None:
         self.restores = [*self.restores, *[restore for restore in restores if restore not in self.restores]]
 
-    def go_back(self, last: str) -> None:
+    def reader(self, types: Sequence[str]) -> EventReader:
+        return EventReader(self.position, types, self.restored_to, self.reported_in)
+
+    def forget_after(self, last: str) -> None:
         """Forget what was read after `last`, which is a change that the bank still has."""
-        self.start = min(last, self.start, key=place_of)
         self.position = min(last, self.position, key=place_of)
         self.sent = min(self.sent, last, key=place_of)
         self.restores = [[before, after] for before, after in self.restores if place_of(after) <= place_of(last)]
+
+    def go_back(self, last: str) -> None:
+        """Accept that the bank has lost the changes after `last`."""
+        self.forget_after(last)
+        self.restored_to, self.reported_in = last, None
 
 
 @attrs.frozen(kw_only=True)

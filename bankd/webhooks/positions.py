@@ -98,8 +98,17 @@ async def last_change_up_to(bank: BankClient, position: str) -> str:
         page = await read_page(bank, page.position, PAGE_RECORDS_MAX)
 
 
-async def last_shared_change(bank: BankClient, start: str, restores: Sequence[Sequence[str]], newest: str) -> str:
-    """Return the position up to which the bank has the same history that a webhook has read, from `start` to `newest`.
+async def restores_up_to(bank: BankClient, position: str) -> list[list[str]]:
+    """Return the last change before and the first change after each restore, up to the position of a change."""
+    restores: list[list[str]] = []
+    while generation := generation_of(position):
+        position = await last_change_up_to(bank, str(generation * INDEX_STEP - 1))
+        restores.insert(0, [position, (await read_page(bank, position)).changes[0].position])
+    return restores
+
+
+async def last_shared_change(bank: BankClient, restores: Sequence[Sequence[str]], newest: str) -> str:
+    """Return the position up to which the bank has the same history that a webhook has read up to `newest`.
 
     `restores` has the restores in that history, each as the last change before it and the first change after it.
 
@@ -107,7 +116,7 @@ async def last_shared_change(bank: BankClient, start: str, restores: Sequence[Se
     positions may then be older than those that the webhook has read, although the webhook has never seen them. So only
     the changes before that restore can be shared.
     """
-    for before, after in reversed([(start, start), *restores]):
+    for before, after in reversed(restores):
         if await has_survived(bank, after):
             break
         newest = before

@@ -29,9 +29,17 @@ from bankd.client.toolkit.tasks import for_each
 from bankd.errors import BankError, FileUnusable, NodeError, WebhookStopped
 from bankd.types import LINEARIZABLE
 from bankd.webhooks import receiver
-from bankd.webhooks.events import RESTORED, Event, EventReader, Message
+from bankd.webhooks.events import RESTORED, Event, Message
 from bankd.webhooks.file import Content, Progress, WebhookFile
-from bankd.webhooks.positions import ALL_KINDS, has_survived, is_same_bank, last_shared_change, place_of
+from bankd.webhooks.positions import (
+    ALL_KINDS,
+    generation_of,
+    has_survived,
+    is_same_bank,
+    last_shared_change,
+    place_of,
+    read_page,
+)
 
 BACKOFF_S_MIN: Final = 1.0
 BACKOFF_S_MAX: Final = 60.0
@@ -119,10 +127,13 @@ class Sender:
         """Go back to before the changes that a restore has lost. Raises WebhookStopped if some of them were sent."""
         progress = self._progress
         await require_same_bank(self._bank, self._file, progress)
-        last = max(progress.position, progress.sent, key=place_of)
-        if not await has_survived(self._bank, last):
-            last = await last_shared_change(self._bank, progress.start, progress.restores, last)
-            if not await has_survived(self._bank, progress.sent):
+        positions = sorted([progress.position, progress.sent], key=place_of)
+        lost = [position for position in positions if not await has_survived(self._bank, position)]
+        if not lost:
+            progress.forget_after(positions[-1])  # It is read again.
+        else:
+            last = await last_shared_change(self._bank, progress.restores, lost[0])
+            if progress.sent in lost:
                 progress.lost_after = last
                 raise WebhookStopped(
                     f"the bank was restored, and has lost the events after position {last}; the receiver may have "
@@ -130,7 +141,7 @@ class Sender:
                     f"{shell_command('bankctl webhook skip', self._file.name)}, and start the webhook again)"
                 )
             self._warn(f"the bank was restored to position {last}, and has lost no event that was sent")
-        progress.go_back(last)
+            progress.go_back(last)
         progress.lost_after = ""
         self._failing.clear()
         await self._save_failing()
@@ -138,10 +149,11 @@ class Sender:
     async def _follow(self, client: httpx2.AsyncClient) -> None:
         progress = self._progress
         if (event := progress.restored_event) is not None:
+            generation = generation_of((await read_page(self._bank, None)).position)
             await self._deliver(client, event.message(), ahead=event.position)
-            progress.restored_ns = 0
+            progress.restored_ns, progress.reported_in = 0, generation
             await self._save()
-        reader, last_read = EventReader(progress.position, self._types, progress.restored_to), progress.position
+        reader, last_read = progress.reader(self._types), progress.position
         pages = self._bank.watch_pages(
             after=reader.first_after, kinds=ALL_KINDS, read=LINEARIZABLE, on_error=_end_watch
         )
@@ -193,7 +205,8 @@ class Sender:
 
     async def _deliver(self, client: httpx2.AsyncClient, message: Message, ahead: str) -> None:
         """Post an event until it is accepted or skipped. If `sent` must be saved first, it is moved up to `ahead`."""
-        await self._note_sending(message.position, ahead)
+        if message.type != RESTORED:  # Its position is that of a change which may never have been sent.
+            await self._note_sending(message.position, ahead)
         pauses_s = backoffs_s()
         # The file is read for each try, because `rotate` and `skip` may have changed it.
         while message.id not in (content := self._require_own(self._file.read())).skipped:

@@ -15,9 +15,9 @@ from bankd.client import BankClient, ChangesPage
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX
 from bankd.errors import BankError, NotAllowed
 from bankd.values.json_result import json_result
-from bankd.webhooks.events import RESTORED, TYPES, Event, EventReader
+from bankd.webhooks.events import RESTORED, RESTORED_ID_PREFIX, TYPES, Event
 from bankd.webhooks.file import Content, FileInUse, Progress, WebhookFile, new_secret
-from bankd.webhooks.positions import has_survived, last_change_up_to, place_of, read_page
+from bankd.webhooks.positions import has_survived, last_change_up_to, place_of, read_page, restores_up_to
 from bankd.webhooks.receiver import checked_url, without_secrets
 from bankd.webhooks.sender import NOT_SERVED, SILENCE_S_MAX, Sender, require_same_bank
 
@@ -196,7 +196,7 @@ class Webhook:
         sends that event first.
 
         Raises:
-          ValueError: no event is failing, or the failing one reports a loss that `run` has found. Nothing is skipped.
+          ValueError: no event is failing, or the failing one is "bank.restored". Nothing is skipped.
         """
         if self._file.read().progress.lost_after:
             with self._file.running():
@@ -212,9 +212,9 @@ class Webhook:
         failing = content.progress.failing
         if not failing or failing in content.skipped:
             raise self._nothing_to_skip()
-        if content.progress.restored_event is not None:
+        if failing.startswith(RESTORED_ID_PREFIX):
             raise ValueError(
-                f"{RESTORED} cannot be skipped, because the receiver has events that the bank has lost: let the "
+                f"{RESTORED} cannot be skipped, because the receiver may have events that the bank has lost: let the "
                 "receiver undo those, and answer with a 2xx status"
             )
         return attrs.evolve(content, skipped=[*content.skipped, failing])
@@ -224,7 +224,7 @@ class Webhook:
         if not (last := progress.lost_after):  # Another process was faster.
             raise self._nothing_to_skip()
         progress.go_back(last)
-        progress.restored_to, progress.restored_ns = last, time.time_ns()
+        progress.restored_ns = time.time_ns()
         progress.lost_after, progress.failing, progress.is_stuck = "", "", False
         return content
 
@@ -267,21 +267,24 @@ async def _first_progress(bank: BankClient, start: str) -> Progress:
             f"the bank was restored, and has lost the changes after {rollback.last_position}: let the receiver undo "
             "its events after that position, and begin there"
         )
-    # A node does not notice every lost position. Only one with its letters can be compared.
-    if after is not None and (rollback is not None or ("-" in after and not await has_survived(bank, after))):
+    position = await last_change_up_to(bank, after or page.position)
+    # A node does not notice every lost position. If its letters have a time, the change at its place must not be newer.
+    is_replaced = after is not None and "-" in after and place_of(after)[1] and place_of(after) != place_of(position)
+    if rollback is not None or is_replaced:
         raise ValueError(
             f"the bank was restored, and has lost the change at {after}: begin at the receiver's last position that "
             "this command accepts, and let the receiver undo its later events"
         )
-    position = await last_change_up_to(bank, after or page.position)
     # The receiver has the events up to a position that was given, so a restore must not lose them unnoticed.
     has_events = after is not None and place_of(position)[1]
-    return Progress(start=position, position=position, sent=position if has_events else "0")
+    return Progress(
+        position=position, sent=position if has_events else "0", restores=await restores_up_to(bank, position)
+    )
 
 
 async def _waiting_events(bank: BankClient, content: Content) -> tuple[list[Event], ChangesPage]:
     """Return the events that are not delivered yet, as far as `status` reads, and the last page that it has read."""
-    reader = EventReader(content.progress.position, content.types, content.progress.restored_to)
+    reader = content.progress.reader(content.types)
     page = await read_page(bank, reader.first_after, PAGE_RECORDS_MAX)
     restored = content.progress.restored_event
     events = ([] if restored is None else [restored]) + reader.read(page)

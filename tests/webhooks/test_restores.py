@@ -5,6 +5,7 @@ import os
 import random
 import shutil
 from contextlib import asynccontextmanager
+from datetime import timedelta
 from itertools import count
 
 import anyio
@@ -75,7 +76,9 @@ def kept_by(receiver):
         elif request.id not in notices:
             notices.add(request.id)
             last = order_of(event["data"]["last_position"])
-            kept = {key: one for key, one in kept.items() if order_of(one["position"]) <= last}
+            for key, one in [*kept.items()]:
+                if order_of(one["position"]) > last and one["timestamp"] < event["timestamp"]:
+                    del kept[key]
     return [name_of(event) for event in kept.values()]
 
 
@@ -141,6 +144,89 @@ async def test_a_receiver_is_told_although_the_file_was_restored_with_the_bank(
         await send_all(webhook, bank, concurrency=concurrency)
     assert receiver.arrivals[2:4] == ["bank.restored"] * 2
     assert sorted(kept_by(receiver)) == history.paid == ["p0", "p2", "p3", "p4"]
+
+
+async def run_through_loss(history, webhook):
+    async with history.open() as bank:
+        with pytest.raises(WebhookStopped, match="was restored"):
+            await webhook.run(bank)
+        webhook.skip()
+        await send_all(webhook, bank)
+
+
+@pytest.mark.slow
+async def test_a_second_webhook_from_the_start_undoes_nothing_that_followed_an_old_restore(
+    history, add, path, receiver
+):
+    await history.pay()
+    backup = history.copy()
+    await history.pay()
+    async with history.open() as bank:
+        await send_all(webhook := await add(bank, types=["payment.succeeded"]), bank)
+    await history.go_back(backup, "restore")
+    await history.pay(2)
+    await run_through_loss(history, webhook)
+    path.unlink()
+    async with history.open() as bank:
+        await send_all(await add(bank, types=["hold.expired"]), bank)
+    assert (receiver.arrivals.count("bank.restored"), kept_by(receiver)) == (2, ["p0", "p2", "p3"])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_last_failing", [False, True])
+async def test_after_an_old_copy_the_first_history_can_come_back(history, add, receiver, is_last_failing):
+    await history.pay()
+    old = history.copy()
+    for _ in range(6):
+        await history.pay()
+    whole = history.copy()
+    async with history.open() as bank:
+        await send_all(webhook := await add(bank, types=["payment.succeeded"]), bank)
+    await history.go_back(old, "copy")
+    await history.pay()
+    await run_through_loss(history, webhook)
+    await history.pay()
+    receiver.answer = lambda event: 500 if is_last_failing else 204
+    async with history.open() as bank, running(webhook, bank):
+        await until(lambda: "p8" in receiver.names)
+    receiver.answer = lambda event: 204
+    await history.go_back(whole, "restore")
+    await history.pay()
+    await run_through_loss(history, webhook)
+    assert kept_by(receiver) == history.paid
+
+
+@pytest.mark.slow
+async def test_a_second_restore_to_the_same_change_is_reported_with_an_old_file(history, add, path, receiver):
+    await history.pay()
+    backup = history.copy()
+    await history.pay()
+    async with history.open() as bank:
+        await send_all(webhook := await add(bank, types=["payment.succeeded"]), bank)
+    await history.go_back(backup, "restore")
+    await run_through_loss(history, webhook)
+    backup, old_file = history.copy(), path.read_text()
+    for is_restored in False, True:
+        if is_restored:
+            await history.go_back(backup, "restore")
+            path.write_text(old_file)
+        await history.pay()
+        async with history.open() as bank:
+            await send_all(webhook, bank)
+    assert kept_by(receiver) == history.paid == ["p0", "p3"]
+
+
+async def test_the_position_of_a_filtered_page_is_accepted(add, receiver, async_bank):
+    await async_bank.create_account("ann")
+    for number in range(3):
+        await async_bank.try_transfer("ann", "nobody", 1, tx_id=f"p{number}")
+        await async_bank.clock.advance(timedelta(seconds=1))
+    page = await async_bank.list_changes("ann", after=0, limit=2)
+    position, _, letters = page.position.partition("-")
+    later_letters = (await async_bank.list_changes()).position.partition("-")[2]
+    assert later_letters != letters
+    await send_all(await add(async_bank, f"{position}-{later_letters}"), async_bank)
+    assert receiver.names == ["p1", "p2"]
 
 
 @pytest.mark.slow
@@ -315,7 +401,7 @@ async def test_another_bank_gets_no_skip_and_sends_nothing(add, receiver, path, 
 @pytest.mark.seeds
 @pytest.mark.gate(cases=2)
 @pytest.mark.parametrize("seed", range(40))
-async def test_the_receiver_ends_with_the_payments_of_the_bank_after_any_restores(history, add, receiver, seed):
+async def test_the_receiver_ends_with_the_payments_of_the_bank_after_any_restores(history, add, path, receiver, seed):
     """A backup may be from any earlier history, and may be used twice."""
     draw = random.Random(seed)
     await history.pay()
@@ -328,6 +414,12 @@ async def test_the_receiver_ends_with_the_payments_of_the_bank_after_any_restore
             backups.append(history.copy())
         if draw.random() < 0.5:
             await history.go_back(draw.choice(backups), "restore")
+        if draw.random() < 0.2:  # The file is lost, and the receiver's last event is still in the bank.
+            last = [json.loads(one.body) for one in receiver.requests[-1:] if b"payment.succeeded" in one.body]
+            if last and name_of(last[0]) in history.paid:
+                path.unlink()
+                async with history.open() as bank:
+                    await add(bank, last[0]["position"], types=["payment.succeeded"])
         if draw.random() < 0.2:
             continue
         async with history.open() as bank:
