@@ -66,6 +66,7 @@ def new_client(url: httpx2.URL, connections: int) -> httpx2.AsyncClient:
     Raises:
       ConfigInvalid: the environment names a proxy or certificates that cannot be used.
     """
+    uses_tls = url.scheme == "https"
     limits = httpx2.Limits(max_connections=connections, max_keepalive_connections=connections)
     try:
         return httpx2.AsyncClient(
@@ -74,7 +75,8 @@ def new_client(url: httpx2.URL, connections: int) -> httpx2.AsyncClient:
             timeout=None,  # Its timeouts are for each read, so a response that trickles would never meet them.
             follow_redirects=False,
             limits=limits,
-            transport=httpx2.AsyncHTTPTransport(limits=limits) if _is_local(url) else None,
+            # Without TLS there is no certificate to verify, and loading the CAs would slow the start down.
+            transport=httpx2.AsyncHTTPTransport(limits=limits, verify=uses_tls) if _is_local(url) else None,
         )
     except (OSError, ValueError, ImportError, httpx2.InvalidURL) as error:
         # The error's own text may show a proxy's password.

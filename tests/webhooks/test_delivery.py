@@ -279,8 +279,8 @@ async def test_a_password_reaches_the_receiver_and_no_log(add, async_bank, recei
     assert (await webhook.status()).url == receiver.url
 
 
-async def test_a_missing_file_of_certificates_is_named_in_the_status(shop, monkeypatch):
-    bank, webhook = shop
+async def test_a_missing_file_of_certificates_is_named_in_the_status(add, async_bank, monkeypatch):
+    bank, webhook = async_bank, await add(async_bank, url="https://127.0.0.1:1/")
     monkeypatch.setenv("SSL_CERT_FILE", "missing.pem")
     with pytest.raises(ConfigInvalid, match="SSL_CERT_FILE"):
         await webhook.run(bank)

@@ -236,6 +236,7 @@ def test_table_of_loggers_has_those_of_the_program():
         "bankd.sql",
         "bankd.temporal.group_worker",
         "bankd.temporal.payments",
+        "bankd.webhooks",
         "bankd.temporal.reconciliation",
         "uvicorn",
     }
