@@ -117,17 +117,20 @@ def test_every_account_agrees_with_its_statement_and_with_the_trial_balance(seed
 def test_rows_may_come_and_leave_the_memory_while_a_turnover_is_made():
     books, quiet = [RandomBooks(4, file_rows=8, rows_of_entry=4) for _ in range(2)]
 
-    def go_on():
-        books.enter([submit(*[books.transaction(True) for _ in range(3)])])
-        books.add()
+    def go_on(one):
+        one.enter([submit(*[one.transaction(True) for _ in range(3)])])
+        one.add()
 
-    books.ledger.meanwhile = lambda: books.ledger.files.read % 5 or go_on()
-    found = []
-    for one in (books, quiet):
+    def turnover_of(one):
         with one.nodes() as [server], SyncBankClient(server.address) as bank:
-            found.append(bank.turnover(since=day(10), until=day(28)))
-    assert books.ledger.applied_index > found[0].index == found[1].index
-    assert found[0] == found[1]
+            return bank.turnover(since=day(10), until=day(28))
+
+    books.ledger.meanwhile = lambda: books.ledger.files.read % 5 or go_on(books)
+    found = turnover_of(books)
+    while quiet.ledger.applied_index < found.index:  # After a stall the client tries again, and gets a later index.
+        go_on(quiet)
+    assert books.ledger.applied_index > found.index == quiet.ledger.applied_index
+    assert found == turnover_of(quiet)
 
 
 @pytest.mark.slow
