@@ -168,6 +168,8 @@ def test_refusal_goes_by_the_opening_and_not_by_a_repeated_one(bank, page):
     assert "the credit of gift had ended on 1 Jan 2020, 00:00:00 UTC." in page(refused.tx_id)
 
 
+# An old bank may have moved the later rows to a file, and then no longer knows what was held (K41).
+@pytest.mark.parametrize("folder", ["young"], indirect=True)
 def test_refused_closing_names_the_holds_of_then(bank, page):
     bank.add_currency("JPY", exponent=0)
     bank.submit([legs.open("yen", currency="JPY", floor=-900), legs.open("inn", currency="JPY")])
