@@ -36,6 +36,11 @@ def place_of(position: str) -> tuple[int, int]:
     return at.index, at.place
 
 
+def time_after_ns(position: str) -> int:
+    """Return a time that is later than that of the change at this position."""
+    return (_decode(position)[1].time_ms + 1) * NS_PER_MS
+
+
 def generation_of(position: str) -> int:
     """Return a number that `bankd restore` raises, because it continues the log at a multiple of INDEX_STEP."""
     return place_of(position)[0] // INDEX_STEP

@@ -17,7 +17,7 @@ from bankd.errors import BankError, NotAllowed
 from bankd.values.json_result import json_result
 from bankd.webhooks.events import RESTORED, RESTORED_ID_PREFIX, TYPES, Event
 from bankd.webhooks.file import Content, FileInUse, Progress, WebhookFile, new_secret
-from bankd.webhooks.positions import has_survived, last_change_up_to, place_of, read_page, restores_up_to
+from bankd.webhooks.positions import has_survived, last_change_up_to, place_of, read_page, restores_up_to, time_after_ns
 from bankd.webhooks.receiver import checked_url, without_secrets
 from bankd.webhooks.sender import NOT_SERVED, SILENCE_S_MAX, Sender, require_same_bank
 
@@ -223,8 +223,9 @@ class Webhook:
         progress = content.progress
         if not (last := progress.lost_after):  # Another process was faster.
             raise self._nothing_to_skip()
+        # The receiver undoes only events that are older than this one, and the bank's clock may have been ahead.
+        progress.restored_ns = max(time.time_ns(), time_after_ns(progress.sent))
         progress.go_back(last)
-        progress.restored_ns = time.time_ns()
         progress.lost_after, progress.failing, progress.is_stuck = "", "", False
         return content
 

@@ -4,9 +4,11 @@ import json
 import os
 import random
 import shutil
+import time
 from contextlib import asynccontextmanager
 from datetime import timedelta
 from itertools import count
+from types import SimpleNamespace
 
 import anyio
 import pytest
@@ -152,6 +154,20 @@ async def run_through_loss(history, webhook):
             await webhook.run(bank)
         webhook.skip()
         await send_all(webhook, bank)
+
+
+@pytest.mark.slow
+async def test_lost_events_are_undone_although_the_banks_clock_was_ahead(history, add, receiver, monkeypatch):
+    await history.pay()
+    backup = history.copy()
+    await history.pay()
+    async with history.open() as bank:
+        await send_all(webhook := await add(bank, types=["payment.succeeded"]), bank)
+    await history.go_back(backup, "restore")
+    await history.pay()
+    monkeypatch.setattr("bankd.webhooks.webhook.time", SimpleNamespace(time_ns=lambda: time.time_ns() - 10**14))
+    await run_through_loss(history, webhook)
+    assert kept_by(receiver) == ["p0", "p2"]
 
 
 @pytest.mark.slow
