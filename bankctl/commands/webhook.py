@@ -106,7 +106,8 @@ def add_webhook(
     "run",
     examples=("webhook run shop.webhook", "webhook run shop.webhook --concurrency 16"),
     timeout_s=None,
-    ignores=("--excel",),
+    # Without the wait, this process would go on hosting a folder whose application has moved to another one.
+    ignores=("--excel", "--no-backup-wait"),
 )
 @FILE
 @option(
@@ -121,7 +122,8 @@ def run_webhook(context: CommandContext, *, file: str, concurrency: int) -> Exit
 
     Each event arrives at least once, and in the order of the log. An event is repeated until the receiver answers with
     a 2xx status, after pauses that grow from 1 s to 60 s. While the bank cannot be reached, it warns and keeps trying.
-    With --data, it waits while no process ships a folder that has an archive.
+    With --data, it waits while no process ships a folder that has an archive. To try a webhook on a copy of such a
+    folder, start `bankd serve COPY --no-backup-wait`, and use its address.
 
     The exit code is 8 if a restore has lost events that were sent, or if the receiver answers 410.
     """
@@ -242,7 +244,7 @@ def _with_bank[T](context: CommandContext, call: "Callable[[BankClient], Awaitab
 
 
 def _lacks_shipper(context: CommandContext) -> bool:
-    if context.options.data is None or context.options.no_backup_wait:
+    if context.options.data is None:
         return False
     from bankd.embedded.backup_locks import lacks_shipper
 

@@ -46,6 +46,7 @@ def invocation_of(ctx: click.Context, environ: Mapping[str, str]) -> Invocation:
             raise usage(f"--excel is for CSV, and --output asks for {options['output']}", "give one of them")
         options["output"] = "csv"
     options["timeout"] = options["timeout"] or command.timeout_for(values, command.timeout_s)
+    options["no_backup_wait"] &= "--no-backup-wait" not in command.ignores
     options["token"] = "" if "--token-file" in given else environ.get(TOKEN_VARIABLE, "")
     options["endpoints"], url_settings = options["endpoints"]
     of_url = {} if "--data" in given else _options_of_url(ctx, url_settings)

@@ -205,16 +205,26 @@ def test_a_running_webhook_says_which_events_a_restored_node_has_lost(receiver, 
     assert receiver.names == ["kept", "lost", "bank.restored", "new"]
 
 
+def test_no_flag_lets_a_sender_host_a_folder_that_no_process_ships(receiver):
+    with open_bank("old", shared=True, backup="archive") as bank:
+        bank.create_account("ann")
+        add(receiver, "--data", "old")
+    ran = bankctl("webhook", "run", "shop.webhook", "--data", "old", "--no-backup-wait", "--timeout", "500ms")
+    assert ("--no-backup-wait is ignored" in ran.err, "the webhook waits: no process ships" in ran.err) == (True, True)
+    assert receiver.requests == []
+
+
 @pytest.mark.nightly
 @pytest.mark.faults
-def test_a_webhook_beside_an_application_outlasts_its_restart_a_deploy_and_the_rollback(receiver):
+@pytest.mark.parametrize("flags", [[], ["--no-backup-wait"]])
+def test_a_webhook_beside_an_application_outlasts_its_restart_a_deploy_and_the_rollback(receiver, flags):
     def has_waited(cause):
         wait_until("the sender waits", lambda: f"the webhook waits: {cause}" in Path("printed").read_text())
 
     with open_bank("old", shared=True, backup="archive") as bank:
         bank.create_account("ann")
         add(receiver, "--data", "old")
-    with sending("--data", "old"):
+    with sending("--data", "old", *flags):
         has_waited("no process ships")
         with open_bank("old", shared=True, backup="archive") as old:
             old.create_account("bob")
