@@ -24,7 +24,8 @@ import attrs
 import httpx2
 
 from bankd.base.text.shell import shell_command
-from bankd.client import BankClient, ChangesPage, Hold
+from bankd.client import BankClient, ChangesPage
+from bankd.client.toolkit.reads import read_holds
 from bankd.client.toolkit.tasks import for_each
 from bankd.errors import BankError, FileUnusable, NodeError, WebhookStopped
 from bankd.types import LINEARIZABLE
@@ -165,7 +166,7 @@ class Sender:
                 last_read = page.changes[-1].position if page.changes else last_read
                 events = reader.read(page)
                 progress.add_restores(reader.restores)
-                # An event that overtook `bank.restored` would be undone by the receiver, so that one is sent alone.
+                # The receiver must undo lost events before it gets later ones, so `bank.restored` is sent alone.
                 for is_restore, group in groupby(await self._messages_of(events), lambda one: one.type == RESTORED):
                     await self._deliver_all(client, list(group), 1 if is_restore else self._concurrency)
                 progress.position = reader.position
@@ -175,14 +176,10 @@ class Sender:
                     await self._save_after(IDLE_SAVE_S if progress.position == self._saved.position else SAVE_S)
 
     async def _messages_of(self, events: Sequence[Event]) -> list[Message]:
-        holds: dict[str, Hold] = {}
-
-        async def look_up(event: Event) -> None:
-            if (hold := await self._bank.get_hold(event.expired_hold, at_least=event.rows[0].index)) is None:
-                raise _HistoryChanged
-            holds[hold.id] = hold
-
-        await for_each([event for event in events if event.expired_hold], look_up)
+        expired = [event.expired_hold for event in events if event.expired_hold]
+        holds = {hold.id: hold for hold in await read_holds(self._bank, expired, LINEARIZABLE)}
+        if len(holds) < len(expired):
+            raise _HistoryChanged
         return [event.message(holds.get(event.expired_hold)) for event in events]
 
     # Sending

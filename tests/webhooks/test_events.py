@@ -11,9 +11,10 @@ import trio
 from bankctl.commands.webhook import add_webhook
 from bankd import AccountRequest, TransactionRequest, legs, open_bank, open_bank_async
 from bankd.client import ChangesPage
-from bankd.types import LegKind
+from bankd.client.core import calls
+from bankd.types import LINEARIZABLE, LegKind
 from bankd.web import create_app
-from bankd.webhooks import Webhook
+from bankd.webhooks import Webhook, sender
 from bankd.webhooks.events import TYPES, EventReader
 from tests import ROOT
 from tests.web.checked_api import api_of
@@ -32,7 +33,7 @@ STORY = {
         ["payment.refused"],
     ),
     "no-hold": ([legs.hold("ann", "shop", 10**6)], ["payment.refused"]),
-    "no-update": ([legs.update("nobody", floor=0)], []),
+    "no-update": ([legs.update("missing", floor=0)], []),
     "no-opening": ([legs.open("ann")], []),
     "check": ([legs.check("ann", balance_min=0)], []),
     "checks": ([legs.check("ann", balance_min=0), legs.check("shop", balance_min=0)], []),
@@ -134,6 +135,41 @@ async def test_each_expiry_is_an_event_with_the_same_body_in_each_try(add, recei
     await send_all(webhook, async_bank)
     assert receiver.names == ["seats#1", "seats#2", "later"]
     assert len({request.body for request in receiver.requests}) == 3
+
+
+async def expire_holds(bank, add, count):
+    """Return a webhook for which the expiries of the holds seats#1, seats#2 and so on wait."""
+    await bank.create_account("ann", initial_balance=10**6)
+    await bank.create_account("shop")
+    await bank.submit([legs.hold("ann", "shop", number + 1) for number in range(count)], tx_id="seats")
+    webhook = await add(bank, "now")
+    await bank.clock.advance(timedelta(days=8))
+    return webhook
+
+
+async def test_more_expiries_than_one_read_returns_have_their_own_holds(add, receiver, async_bank):
+    await send_all(await expire_holds(async_bank, add, 70), async_bank)
+    holds = {event["data"]["id"]: event["data"]["rows"][0]["tx_id"] for event in receiver.events.values()}
+    assert holds == {f"seats#{number + 1}": f"seats#{number + 1}" for number in range(70)}
+
+
+async def test_an_expiry_is_not_sent_without_its_hold(add, receiver, async_bank, short_pauses, monkeypatch):
+    webhook, read_holds, lost = await expire_holds(async_bank, add, 2), sender.read_holds, ["seats#2"]
+
+    async def read_after_a_restore(bank, hold_ids, read):
+        return await read_holds(bank, [hold_ids[0], lost.pop() + "0"] if lost else hold_ids, read)
+
+    monkeypatch.setattr(sender, "read_holds", read_after_a_restore)
+    await send_all(webhook, async_bank)
+    assert [event["data"].get("id") for event in receiver.events.values()] == ["seats#1", "seats#2"]
+
+
+async def test_no_read_of_a_sender_accepts_a_node_that_lags(add, receiver, async_bank, monkeypatch):
+    """Such a node would seem to have lost events, and `skip` would then make the receiver undo real payments."""
+    webhook, read_call, modes = await expire_holds(async_bank, add, 1), calls.read_call, set()
+    monkeypatch.setattr(calls, "read_call", lambda query, mode, *rest: modes.add(mode) or read_call(query, mode, *rest))
+    await send_all(webhook, async_bank)
+    assert (receiver.names, modes) == (["seats"], {LINEARIZABLE})
 
 
 def test_no_end_of_a_page_and_no_start_changes_the_events():

@@ -235,7 +235,7 @@ async def test_a_second_restore_to_the_same_change_is_reported_with_an_old_file(
 async def test_the_position_of_a_filtered_page_is_accepted(add, receiver, async_bank):
     await async_bank.create_account("ann")
     for number in range(3):
-        await async_bank.try_transfer("ann", "nobody", 1, tx_id=f"p{number}")
+        await async_bank.try_transfer("ann", "missing", 1, tx_id=f"p{number}")
         await async_bank.clock.advance(timedelta(seconds=1))
     page = await async_bank.list_changes("ann", after=0, limit=2)
     position, _, letters = page.position.partition("-")
@@ -275,7 +275,7 @@ async def test_the_file_says_that_an_event_was_sent_before_it_arrives(add, recei
     receiver.answer = answer
     async with open_bank_async(":memory:") as bank:
         await bank.create_account("ann")
-        await bank.transfer_many([TransferRequest("ann", "nobody", 1) for _ in range(39)])
+        await bank.transfer_many([TransferRequest("ann", "missing", 1) for _ in range(39)])
         await send_all(await add(bank), bank, concurrency=concurrency)
     assert seen == [True] * 40
 
