@@ -122,8 +122,8 @@ def run_webhook(context: CommandContext, *, file: str, concurrency: int) -> Exit
 
     Each event arrives at least once, and in the order of the log. An event is repeated until the receiver answers with
     a 2xx status, after pauses that grow from 1 s to 60 s. While the bank cannot be reached, it warns and keeps trying.
-    With --data, it waits while no process ships a folder that has an archive. To try a webhook on a copy of such a
-    folder, start `bankd serve COPY --no-backup-wait`, and use its address.
+    With --data, it waits while no process ships a folder that has an archive. For such a folder that is not to be
+    shipped, such as a copy for tests, start `bankd serve FOLDER --shared --no-backup-wait`, and use its address.
 
     The exit code is 8 if a restore has lost events that were sent, or if the receiver answers 410.
     """
