@@ -58,6 +58,8 @@ class Event:
     time_ns: int
     rows: Sequence[Transfer] = ()  # a transaction's header and legs, or an expiry
     account: Account | None = None  # the account, if the event only opens one
+    next_position: str = ""  # in `bank.restored`, the first change after the restore, if there is one yet
+    skipped_ns: int = 0  # in a `bank.restored` that follows `skip`, the time of that call. One loss can happen twice.
 
     @property
     def id(self) -> str:
@@ -66,7 +68,7 @@ class Event:
         The time, in nanoseconds, tells banks apart, and also a lost change from a later one at the same place. The
         letters of the position do not count, because they change when a new bank gets its first account.
         """
-        subject = self.rows[0].tx_id if self.rows else self.account and self.account.account
+        subject = self.rows[0].tx_id if self.rows else self.account.account if self.account else self.skipped_ns or None
         identity = f"{place_of(self.position)} {self.time_ns} {subject}"
         prefix = RESTORED_ID_PREFIX if self.types[0] == RESTORED else "evt_"
         return prefix + blake2b(identity.encode(), digest_size=16).hexdigest()
@@ -81,6 +83,8 @@ class Event:
         data: Json = {}
         if self.types[0] == RESTORED:
             data = {"last_position": self.position}
+            if self.next_position:
+                data["next_position"] = self.next_position
         elif hold is not None:  # With the index of the read, each retry would have another body.
             data = attrs.evolve(hold, index=self.rows[0].index).to_dict()
         elif self.rows:
@@ -129,7 +133,7 @@ class EventReader:
             if went_back or generation > generation_of(self.position):
                 self.restores.append([self.position, first.position])
                 if not (went_back and generation == self._reported_in):
-                    events.append(Event([RESTORED], self.position, first.time_ns))
+                    events.append(Event([RESTORED], self.position, first.time_ns, next_position=first.position))
             events += filter(self._is_wanted, _events_of(entry))
             self.position = entry[-1].position
         return events

@@ -23,6 +23,7 @@ from bankd.base.system.os_files import changed_ns, lock_file, open_file, sync_di
 from bankd.base.system.replaced_files import inherit_access
 from bankd.base.system.temporary import replace_files, write_new
 from bankd.base.text.units import byte_size
+from bankd.client import Change
 from bankd.errors import FileUnusable
 from bankd.webhooks.events import RESTORED, TYPES, Event, EventReader
 from bankd.webhooks.positions import place_of
@@ -72,7 +73,10 @@ class Progress:
     restores: list[list[str]] = attrs.field(factory=list, validator=deep_iterable(_is_restore, _LIST))
     lost_after: str = attrs.field(default="", validator=_TEXT)  # A restore has lost the sent events after this one.
     restored_to: str = attrs.field(default="", validator=_TEXT)  # where the webhook last went back to
-    restored_ns: int = attrs.field(default=0, validator=instance_of(int))  # the time of a `bank.restored` that is due
+    restored_ns: int = attrs.field(default=0, validator=instance_of(int))  # the time of `skip`, until it is reported
+    lost_before_ns: int = attrs.field(
+        default=0, validator=instance_of(int)
+    )  # All lost events that were sent are older.
     reported_in: int | None = attrs.field(default=None, validator=optional(instance_of(int)))  # see `EventReader`
     failing: str = attrs.field(default="", validator=_TEXT)  # the id of the first event whose last try has failed
     is_stuck: bool = attrs.field(default=False, validator=instance_of(bool))  # `error` still lasts.
@@ -81,10 +85,20 @@ class Progress:
     sender: str = attrs.field(default="", validator=_TEXT)  # a random name of the last run
     saved_ns: int = attrs.field(default=0, validator=instance_of(int))
 
-    @property
-    def restored_event(self) -> Event | None:
-        """The event `bank.restored`, if it is due."""
-        return Event([RESTORED], self.restored_to, self.restored_ns) if self.restored_ns else None
+    def restored_event(self, following: Change | None = None) -> Event:
+        """Return the `bank.restored` that is due after `skip`. `following` is the bank's change after `restored_to`.
+
+        The receiver undoes the events that are older than this one. So it must be newer than the lost ones, and not
+        newer than those of the restored bank, which another webhook may have brought already.
+        """
+        time_ns = self.restored_ns if following is None else min(self.restored_ns, following.time_ns)
+        return Event(
+            [RESTORED],
+            self.restored_to,
+            max(time_ns, self.lost_before_ns),
+            next_position="" if following is None else following.position,
+            skipped_ns=self.restored_ns,
+        )
 
     def raise_sent(self, position: str) -> None:
         self.sent = max(self.sent, position, key=place_of)

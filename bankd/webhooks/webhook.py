@@ -223,8 +223,8 @@ class Webhook:
         progress = content.progress
         if not (last := progress.lost_after):  # Another process was faster.
             raise self._nothing_to_skip()
-        # The receiver undoes only events that are older than this one, and the bank's clock may have been ahead.
-        progress.restored_ns = max(time.time_ns(), time_after_ns(progress.sent))
+        progress.restored_ns = time.time_ns()
+        progress.lost_before_ns = max(progress.lost_before_ns, time_after_ns(progress.sent))
         progress.go_back(last)
         progress.lost_after, progress.failing, progress.is_stuck = "", "", False
         return content
@@ -268,14 +268,14 @@ async def _first_progress(bank: BankClient, start: str) -> Progress:
             f"the bank was restored, and has lost the changes after {rollback.last_position}: let the receiver undo "
             "its events after that position, and begin there"
         )
-    position = await last_change_up_to(bank, after or page.position)
-    # A node does not notice every lost position. If its letters have a time, the change at its place must not be newer.
-    is_replaced = after is not None and "-" in after and place_of(after)[1] and place_of(after) != place_of(position)
-    if rollback is not None or is_replaced:
+    # A node does not notice every lost position. If it has letters, they must have the time of the change at its place.
+    if rollback is not None or (after is not None and "-" in after and not await has_survived(bank, after)):
         raise ValueError(
             f"the bank was restored, and has lost the change at {after}: begin at the receiver's last position that "
-            "this command accepts, and let the receiver undo its later events"
+            "this command accepts, and let the receiver undo its later events; if this is the position of a page of "
+            "changes, and not of an event, leave out its letters"
         )
+    position = await last_change_up_to(bank, after or page.position)
     # The receiver has the events up to a position that was given, so a restore must not lose them unnoticed.
     has_events = after is not None and place_of(position)[1]
     return Progress(
@@ -287,8 +287,8 @@ async def _waiting_events(bank: BankClient, content: Content) -> tuple[list[Even
     """Return the events that are not delivered yet, as far as `status` reads, and the last page that it has read."""
     reader = content.progress.reader(content.types)
     page = await read_page(bank, reader.first_after, PAGE_RECORDS_MAX)
-    restored = content.progress.restored_event
-    events = ([] if restored is None else [restored]) + reader.read(page)
+    events = [content.progress.restored_event()] if content.progress.restored_ns else []
+    events += reader.read(page)
     for _ in range(STATUS_PAGES_MAX - 1):
         if not page.more:
             break

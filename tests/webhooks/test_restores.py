@@ -16,7 +16,7 @@ import pytest
 from bankd import BankClient, TransferRequest, open_bank_async
 from bankd.cli.main import main
 from bankd.client.drivers import watch
-from bankd.errors import AccountExists, BankError, Exit, WebhookStopped
+from bankd.errors import AccountExists, BankError, Code, Exit, Refusal, WebhookStopped
 from bankd.local import LocalCluster
 from bankd.webhooks import Webhook, sender
 from tests.bankctl.harness import bankctl
@@ -77,9 +77,10 @@ def kept_by(receiver):
             kept.setdefault(request.id, event)
         elif request.id not in notices:
             notices.add(request.id)
-            last = order_of(event["data"]["last_position"])
+            last, following = (order_of(event["data"].get(name, "0")) for name in ("last_position", "next_position"))
             for key, one in [*kept.items()]:
-                if order_of(one["position"]) > last and one["timestamp"] < event["timestamp"]:
+                position = order_of(one["position"])
+                if position > last and (position < following or one["timestamp"] < event["timestamp"]):
                     del kept[key]
     return [name_of(event) for event in kept.values()]
 
@@ -106,7 +107,8 @@ async def test_run_stops_until_skip_and_then_first_says_what_still_holds(history
             webhook.skip()
         await send_all(webhook, bank)
     assert receiver.arrivals[4:] == ["bank.restored", "p4", "p5", "p6"]
-    assert json.loads(receiver.requests[4].body)["data"] == {"last_position": kept}
+    restored, following = (json.loads(request.body) for request in receiver.requests[4:6])
+    assert restored["data"] == {"last_position": kept, "next_position": following["position"]}
 
 
 @pytest.mark.slow
@@ -140,11 +142,15 @@ async def test_a_receiver_is_told_although_the_file_was_restored_with_the_bank(
     await history.go_back(backup, "restore")
     path.write_text(old_file)
     await history.pay(3)
-    answers = [500]
-    receiver.answer = lambda event: answers.pop() if answers and event["type"] == "bank.restored" else 204
+    receiver.answer = lambda event: 500 if event["type"] == "bank.restored" else 204
     async with history.open() as bank:
+        async with running(webhook, bank, concurrency=concurrency) as warnings:
+            await until(lambda: len(warnings) > 1)
+            with pytest.raises(ValueError, match="cannot be skipped"):
+                webhook.skip()
+        assert {*receiver.arrivals[2:]} == {"bank.restored"}
+        receiver.answer = lambda event: 204
         await send_all(webhook, bank, concurrency=concurrency)
-    assert receiver.arrivals[2:4] == ["bank.restored"] * 2
     assert sorted(kept_by(receiver)) == history.paid == ["p0", "p2", "p3", "p4"]
 
 
@@ -186,6 +192,104 @@ async def test_a_second_webhook_from_the_start_undoes_nothing_that_followed_an_o
     async with history.open() as bank:
         await send_all(await add(bank, types=["hold.expired"]), bank)
     assert (receiver.arrivals.count("bank.restored"), kept_by(receiver)) == (2, ["p0", "p2", "p3"])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("how", ["restore", "copy"])
+async def test_the_skip_of_a_second_webhook_undoes_nothing_that_the_first_has_brought(
+    history, add, path, receiver, how
+):
+    await history.pay()
+    backup = history.copy()
+    await history.pay()
+    async with history.open() as bank:
+        await send_all(first := await add(bank, types=["payment.succeeded"]), bank)
+        second, last = Webhook(path.with_name("second")), json.loads(receiver.requests[-1].body)["position"]
+        secret = await second.add(bank, receiver.url, start=last, types=["hold.expired"])
+    await history.go_back(backup, how)
+    await history.pay(2)
+    await run_through_loss(history, first)
+    receiver.secret = secret
+    await run_through_loss(history, second)
+    assert (receiver.arrivals.count("bank.restored"), kept_by(receiver)) == (2, ["p0", "p2", "p3"])
+
+
+@pytest.mark.slow
+async def test_a_lost_event_is_undone_although_the_restored_bank_had_begun_before_it(history, add, path, receiver):
+    await history.pay()
+    async with history.open() as bank:
+        await send_all(webhook := await add(bank, types=["payment.succeeded"]), bank)
+    old_folder, old_file = history.folder, path.read_text()
+    await history.go_back(history.copy(), "restore")
+    await history.pay()
+    async with open_bank_async(old_folder) as old:
+        await old.transfer("ann", "shop", 1, tx_id="lost")
+        await send_all(webhook, old)
+    path.write_text(old_file)
+    async with history.open() as bank:
+        await send_all(webhook, bank)
+    assert (receiver.arrivals, kept_by(receiver)) == (["p0", "lost", "bank.restored", "p1"], ["p0", "p1"])
+
+
+@pytest.mark.slow
+async def test_the_same_events_can_be_lost_twice(history, add, receiver):
+    await history.pay()
+    backup, forks = history.copy(), []
+    for _ in range(2):
+        await history.go_back(backup, "restore")
+        await history.pay()
+        forks.append(history.copy())
+    async with history.open() as bank:
+        await send_all(webhook := await add(bank, types=["payment.succeeded"]), bank)
+    for fork in forks * 2:
+        await history.go_back(fork, "copy")
+        await run_through_loss(history, webhook)
+        assert kept_by(receiver) == history.paid
+
+
+@pytest.mark.slow
+async def test_add_refuses_a_lost_position_at_which_the_bank_has_an_older_change(history, add, receiver):
+    await history.pay()
+    backup, forks = history.copy(), []
+    for _ in range(2):
+        await history.go_back(backup, "restore")
+        await history.pay()
+        forks.append(history.copy())
+    async with history.open() as bank:
+        lost = (await bank.list_changes(after=0)).changes[-1].position
+    await history.go_back(forks[0], "restore")
+    async with history.open() as bank:
+        with pytest.raises(ValueError, match="was restored"):
+            await add(bank, lost)
+
+
+@pytest.mark.slow
+async def test_an_old_copy_that_has_lost_no_sent_event_is_reported(history, add, receiver):
+    await history.pay()
+    backup = history.copy()
+    async with history.open() as bank:
+        await bank.create_account("unwanted")
+        await send_all(webhook := await add(bank, types=["payment.succeeded"]), bank)
+    await history.go_back(backup, "copy")
+    await history.pay()
+    async with history.open() as bank:
+        await send_all(webhook, bank)
+    assert receiver.arrivals == ["p0", "bank.restored", "p1"]
+
+
+async def test_a_position_that_a_node_does_not_know_makes_the_sender_look_again(add, receiver, async_bank, monkeypatch):
+    """The log of an old copy may end before the position of a watch."""
+    watch_pages, errors = async_bank.watch_pages, [BankError(Refusal(Code.OUT_OF_RANGE, "POSITION_UNKNOWN", "unknown"))]
+
+    def fail_once(**options):
+        if errors:
+            raise errors.pop()
+        return watch_pages(**options)
+
+    monkeypatch.setattr(async_bank, "watch_pages", fail_once)
+    await async_bank.create_account("ann")
+    await send_all(await add(async_bank), async_bank)
+    assert (receiver.names, errors) == (["ann"], [])
 
 
 @pytest.mark.slow
@@ -232,7 +336,7 @@ async def test_a_second_restore_to_the_same_change_is_reported_with_an_old_file(
     assert kept_by(receiver) == history.paid == ["p0", "p3"]
 
 
-async def test_the_position_of_a_filtered_page_is_accepted(add, receiver, async_bank):
+async def test_the_position_of_a_filtered_page_is_accepted_without_its_letters(add, receiver, async_bank):
     await async_bank.create_account("ann")
     for number in range(3):
         await async_bank.try_transfer("ann", "missing", 1, tx_id=f"p{number}")
@@ -241,7 +345,9 @@ async def test_the_position_of_a_filtered_page_is_accepted(add, receiver, async_
     position, _, letters = page.position.partition("-")
     later_letters = (await async_bank.list_changes()).position.partition("-")[2]
     assert later_letters != letters
-    await send_all(await add(async_bank, f"{position}-{later_letters}"), async_bank)
+    with pytest.raises(ValueError, match="leave out its letters"):  # A lost event's position can look the same.
+        await add(async_bank, f"{position}-{later_letters}")
+    await send_all(await add(async_bank, position), async_bank)
     assert receiver.names == ["p1", "p2"]
 
 
