@@ -58,7 +58,7 @@ class Event:
     time_ns: int
     rows: Sequence[Transfer] = ()  # a transaction's header and legs, or an expiry
     account: Account | None = None  # the account, if the event only opens one
-    next_position: str = ""  # in `bank.restored`, the first change after the restore, if there is one yet
+    next_position: str = ""  # in `bank.restored`, the bank's first change after `position`, if it has one
     skipped_ns: int = 0  # in a `bank.restored` that follows `skip`, the time of that call. One loss can happen twice.
 
     @property
@@ -67,6 +67,7 @@ class Event:
 
         The time, in nanoseconds, tells banks apart, and also a lost change from a later one at the same place. The
         letters of the position do not count, because they change when a new bank gets its first account.
+        Only the `bank.restored` that follows `skip` has no change of its own, and so depends on that call.
         """
         subject = self.rows[0].tx_id if self.rows else self.account.account if self.account else self.skipped_ns or None
         identity = f"{place_of(self.position)} {self.time_ns} {subject}"

@@ -26,7 +26,7 @@ from bankd.base.text.units import byte_size
 from bankd.client import Change
 from bankd.errors import FileUnusable
 from bankd.webhooks.events import RESTORED, TYPES, Event, EventReader
-from bankd.webhooks.positions import place_of
+from bankd.webhooks.positions import place_of, time_after_ns
 from bankd.webhooks.receiver import checked_url
 
 FORMAT: Final = 1
@@ -74,9 +74,8 @@ class Progress:
     lost_after: str = attrs.field(default="", validator=_TEXT)  # A restore has lost the sent events after this one.
     restored_to: str = attrs.field(default="", validator=_TEXT)  # where the webhook last went back to
     restored_ns: int = attrs.field(default=0, validator=instance_of(int))  # the time of `skip`, until it is reported
-    lost_before_ns: int = attrs.field(
-        default=0, validator=instance_of(int)
-    )  # All lost events that were sent are older.
+    # The value of `sent` at each `skip` that is not reported yet.
+    lost: list[str] = attrs.field(factory=list, validator=deep_iterable(_is_position, _LIST))
     reported_in: int | None = attrs.field(default=None, validator=optional(instance_of(int)))  # see `EventReader`
     failing: str = attrs.field(default="", validator=_TEXT)  # the id of the first event whose last try has failed
     is_stuck: bool = attrs.field(default=False, validator=instance_of(bool))  # `error` still lasts.
@@ -88,17 +87,18 @@ class Progress:
     def restored_event(self, following: Change | None = None) -> Event:
         """Return the `bank.restored` that is due after `skip`. `following` is the bank's change after `restored_to`.
 
-        The receiver undoes the events that are older than this one. So it must be newer than the lost ones, and not
-        newer than those of the restored bank, which another webhook may have brought already.
+        The receiver undoes the events that come before `following`, and those that are older than this event. Another
+        webhook may have brought it events of the restored bank. So if all lost events are older than `following`, or
+        come before it, this event is not newer than that change.
         """
-        time_ns = self.restored_ns if following is None else min(self.restored_ns, following.time_ns)
-        return Event(
-            [RESTORED],
-            self.restored_to,
-            max(time_ns, self.lost_before_ns),
-            next_position="" if following is None else following.position,
-            skipped_ns=self.restored_ns,
-        )
+        time_ns = max([self.restored_ns, *map(time_after_ns, self.lost)])
+        if following is not None and all(
+            time_after_ns(lost) <= following.time_ns or place_of(lost) < place_of(following.position)
+            for lost in self.lost
+        ):
+            time_ns = min(time_ns, following.time_ns)
+        next_position = "" if following is None else following.position
+        return Event([RESTORED], self.restored_to, time_ns, next_position=next_position, skipped_ns=self.restored_ns)
 
     def raise_sent(self, position: str) -> None:
         self.sent = max(self.sent, position, key=place_of)

@@ -153,7 +153,7 @@ class Sender:
             generation = generation_of((await read_page(self._bank, None)).position)
             event = progress.restored_event(*(await read_page(self._bank, progress.restored_to)).changes)
             await self._deliver(client, event.message(), ahead=event.position)
-            progress.restored_ns, progress.lost_before_ns, progress.reported_in = 0, 0, generation
+            progress.restored_ns, progress.lost, progress.reported_in = 0, [], generation
             await self._save()
         reader, last_read = progress.reader(self._types), progress.position
         pages = self._bank.watch_pages(

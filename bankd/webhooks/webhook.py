@@ -17,7 +17,7 @@ from bankd.errors import BankError, NotAllowed
 from bankd.values.json_result import json_result
 from bankd.webhooks.events import RESTORED, RESTORED_ID_PREFIX, TYPES, Event
 from bankd.webhooks.file import Content, FileInUse, Progress, WebhookFile, new_secret
-from bankd.webhooks.positions import has_survived, last_change_up_to, place_of, read_page, restores_up_to, time_after_ns
+from bankd.webhooks.positions import has_survived, last_change_up_to, place_of, read_page, restores_up_to
 from bankd.webhooks.receiver import checked_url, without_secrets
 from bankd.webhooks.sender import NOT_SERVED, SILENCE_S_MAX, Sender, require_same_bank
 
@@ -223,8 +223,7 @@ class Webhook:
         progress = content.progress
         if not (last := progress.lost_after):  # Another process was faster.
             raise self._nothing_to_skip()
-        progress.restored_ns = time.time_ns()
-        progress.lost_before_ns = max(progress.lost_before_ns, time_after_ns(progress.sent))
+        progress.restored_ns, progress.lost = time.time_ns(), [*progress.lost, progress.sent]
         progress.go_back(last)
         progress.lost_after, progress.failing, progress.is_stuck = "", "", False
         return content
@@ -271,9 +270,9 @@ async def _first_progress(bank: BankClient, start: str) -> Progress:
     # A node does not notice every lost position. If it has letters, they must have the time of the change at its place.
     if rollback is not None or (after is not None and "-" in after and not await has_survived(bank, after)):
         raise ValueError(
-            f"the bank was restored, and has lost the change at {after}: begin at the receiver's last position that "
-            "this command accepts, and let the receiver undo its later events; if this is the position of a page of "
-            "changes, and not of an event, leave out its letters"
+            f"the bank has no change at {after}: if that is an event's position, the bank was restored, so begin at "
+            "the receiver's last position that this command accepts, and let the receiver undo its later events; if "
+            "it is the position of a page of changes, leave out its letters"
         )
     position = await last_change_up_to(bank, after or page.position)
     # The receiver has the events up to a position that was given, so a restore must not lose them unnoticed.

@@ -195,9 +195,9 @@ async def test_a_second_webhook_from_the_start_undoes_nothing_that_followed_an_o
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("how", ["restore", "copy"])
+@pytest.mark.parametrize(("how", "old_bank_goes_on"), [("restore", False), ("restore", True), ("copy", False)])
 async def test_the_skip_of_a_second_webhook_undoes_nothing_that_the_first_has_brought(
-    history, add, path, receiver, how
+    history, add, path, receiver, how, old_bank_goes_on
 ):
     await history.pay()
     backup = history.copy()
@@ -205,9 +205,16 @@ async def test_the_skip_of_a_second_webhook_undoes_nothing_that_the_first_has_br
     async with history.open() as bank:
         await send_all(first := await add(bank, types=["payment.succeeded"]), bank)
         second, last = Webhook(path.with_name("second")), json.loads(receiver.requests[-1].body)["position"]
-        secret = await second.add(bank, receiver.url, start=last, types=["hold.expired"])
+        secret = await second.add(bank, receiver.url, start=last, types=["account.opened"])
+    old_folder, first_secret = history.folder, receiver.secret
     await history.go_back(backup, how)
     await history.pay(2)
+    if old_bank_goes_on:
+        async with open_bank_async(old_folder) as old:
+            await old.create_account("lost")
+            receiver.secret = secret
+            await send_all(second, old)
+    receiver.secret = first_secret
     await run_through_loss(history, first)
     receiver.secret = secret
     await run_through_loss(history, second)
@@ -245,6 +252,27 @@ async def test_the_same_events_can_be_lost_twice(history, add, receiver):
         await history.go_back(fork, "copy")
         await run_through_loss(history, webhook)
         assert kept_by(receiver) == history.paid
+
+
+@pytest.mark.slow
+async def test_the_return_to_an_older_fork_undoes_events_that_the_file_does_not_know(history, add, path, receiver):
+    await history.pay()
+    backup = history.copy()
+    await history.go_back(backup, "restore")
+    await history.pay()
+    older = history.copy()
+    await history.go_back(backup, "restore")
+    await history.pay()
+    async with history.open() as bank:
+        await send_all(webhook := await add(bank, types=["payment.succeeded"]), bank)
+    old_file = path.read_text()
+    await history.pay()
+    async with history.open() as bank:
+        await send_all(webhook, bank)
+    await history.go_back(older, "copy")
+    path.write_text(old_file)
+    await run_through_loss(history, webhook)
+    assert kept_by(receiver) == history.paid == ["p0", "p1"]
 
 
 @pytest.mark.slow
