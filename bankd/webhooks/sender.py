@@ -167,9 +167,9 @@ class Sender:
                 last_read = page.changes[-1].position if page.changes else last_read
                 events = reader.read(page)
                 progress.add_restores(reader.restores)
-                # The receiver must undo lost events before it gets later ones, so `bank.restored` is sent alone.
-                for is_restore, group in groupby(await self._messages_of(events), lambda one: one.type == RESTORED):
-                    await self._deliver_all(client, list(group), 1 if is_restore else self._concurrency)
+                # The receiver must undo lost events before it gets later ones, so nothing overtakes `bank.restored`.
+                for _, group in groupby(await self._messages_of(events), lambda one: one.type == RESTORED):
+                    await self._deliver_all(client, list(group))
                 progress.position = reader.position
                 if events and not page.more:
                     await self._save()
@@ -185,7 +185,7 @@ class Sender:
 
     # Sending
 
-    async def _deliver_all(self, client: httpx2.AsyncClient, messages: Sequence[Message], concurrency: int) -> None:
+    async def _deliver_all(self, client: httpx2.AsyncClient, messages: Sequence[Message]) -> None:
         done: set[int] = set()
         passed = 0  # This many messages at the front are done.
 
@@ -199,7 +199,7 @@ class Sender:
                 passed += 1
             await self._save_after(SAVE_S)
 
-        await for_each(range(len(messages)), deliver, concurrency)
+        await for_each(range(len(messages)), deliver, self._concurrency)
 
     async def _deliver(self, client: httpx2.AsyncClient, message: Message, ahead: str) -> None:
         """Post an event until it is accepted or skipped. If `sent` must be saved first, it is moved up to `ahead`."""

@@ -435,9 +435,9 @@ async def test_a_position_that_was_given_counts_as_sent_and_a_lost_one_is_refuse
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("start", ["start", "now"])
+@pytest.mark.parametrize(("start", "earlier_payments"), [("start", 0), ("now", 0), ("now", 1)])
 async def test_an_older_history_from_the_same_backup_is_not_taken_for_the_one_that_was_sent(
-    history, add, receiver, start
+    history, add, receiver, start, earlier_payments
 ):
     await history.pay()
     first = history.copy()
@@ -445,6 +445,8 @@ async def test_an_older_history_from_the_same_backup_is_not_taken_for_the_one_th
     await history.pay()
     older = history.copy()
     await history.go_back(first, "restore")
+    for _ in range(earlier_payments):
+        await history.pay()
     async with history.open() as bank:
         webhook = await add(bank, start, types=["payment.succeeded"])
     await history.pay(2)
