@@ -124,5 +124,5 @@ async def last_shared_change(bank: BankClient, restores: Sequence[Sequence[str]]
     for before, after in reversed(restores):
         if await has_survived(bank, after):
             break
-        newest = before
+        newest = min(newest, before, key=place_of)  # A restore may have been read, but not sent.
     return await last_change_up_to(bank, newest)

@@ -24,8 +24,7 @@ import attrs
 import httpx2
 
 from bankd.base.text.shell import shell_command
-from bankd.client import BankClient, ChangesPage
-from bankd.client.toolkit.reads import read_holds
+from bankd.client import BankClient, ChangesPage, Hold
 from bankd.client.toolkit.tasks import for_each
 from bankd.errors import BankError, FileUnusable, NodeError, WebhookStopped
 from bankd.types import LINEARIZABLE
@@ -177,10 +176,14 @@ class Sender:
                     await self._save_after(IDLE_SAVE_S if progress.position == self._saved.position else SAVE_S)
 
     async def _messages_of(self, events: Sequence[Event]) -> list[Message]:
-        expired = [event.expired_hold for event in events if event.expired_hold]
-        holds = {hold.id: hold for hold in await read_holds(self._bank, expired, LINEARIZABLE)}
-        if len(holds) < len(expired):
-            raise _HistoryChanged
+        holds: dict[str, Hold] = {}
+
+        async def look_up(event: Event) -> None:
+            if (hold := await self._bank.get_hold(event.expired_hold, at_least=event.rows[0].index)) is None:
+                raise _HistoryChanged
+            holds[hold.id] = hold
+
+        await for_each([event for event in events if event.expired_hold], look_up)
         return [event.message(holds.get(event.expired_hold)) for event in events]
 
     # Sending

@@ -190,6 +190,21 @@ async def test_concurrent_requests_overlap_and_the_position_waits_for_the_first(
     assert len(receiver.accepted) == 12
 
 
+async def test_the_later_pages_of_a_backlog_wait_for_a_failing_event(shop, receiver, monkeypatch):
+    bank, webhook = shop
+    monkeypatch.setattr(watch, "SMALL_PAGE_CHANGES", 1)
+    monkeypatch.setattr(watch, "PAGE_RECORDS_MAX", 2)
+    for number in range(3, 12):
+        await pay(bank, [number])
+    receiver.answer = lambda event: 500 if name_of(event) == "p4" else 204
+    async with running(webhook, bank) as warnings:
+        await until(lambda: len(warnings) > 2)
+    assert (receiver.names[-1], (await webhook.status(bank)).waiting) == ("p4", 8)
+    receiver.answer = lambda event: 204
+    await send_all(webhook, bank)
+    assert receiver.names == [f"p{number}" for number in range(12)]
+
+
 async def test_only_one_sender_runs_a_file_by_any_name(shop, path, receiver, monkeypatch):
     bank, webhook = shop
     monkeypatch.setattr("bankd.webhooks.file.RUN_WAIT_S", 0.01)

@@ -14,7 +14,7 @@ from bankd.client import ChangesPage
 from bankd.client.core import calls
 from bankd.types import LINEARIZABLE, LegKind
 from bankd.web import create_app
-from bankd.webhooks import Webhook, sender
+from bankd.webhooks import Webhook
 from bankd.webhooks.events import TYPES, EventReader
 from tests import ROOT
 from tests.web.checked_api import api_of
@@ -147,27 +147,23 @@ async def expire_holds(bank, add, count):
     return webhook
 
 
-async def test_more_expiries_than_one_read_returns_have_their_own_holds(add, receiver, async_bank):
+async def test_many_expiries_have_their_own_holds(add, receiver, async_bank):
     await send_all(await expire_holds(async_bank, add, 70), async_bank)
     holds = {event["data"]["id"]: event["data"]["rows"][0]["tx_id"] for event in receiver.events.values()}
     assert holds == {f"seats#{number + 1}": f"seats#{number + 1}" for number in range(70)}
 
 
 async def test_an_expiry_is_not_sent_without_its_hold(add, receiver, async_bank, short_pauses, monkeypatch):
-    webhook, read_holds, lost = await expire_holds(async_bank, add, 2), sender.read_holds, ["seats#2"]
-
-    async def read_after_a_restore(bank, hold_ids, read):
-        return await read_holds(bank, [hold_ids[0], lost.pop() + "0"] if lost else hold_ids, read)
-
-    monkeypatch.setattr(sender, "read_holds", read_after_a_restore)
+    webhook, get_hold, lost = await expire_holds(async_bank, add, 2), async_bank.get_hold, {"seats#2": "missing"}
+    monkeypatch.setattr(async_bank, "get_hold", lambda name, **options: get_hold(lost.pop(name, name), **options))
     await send_all(webhook, async_bank)
     assert [event["data"].get("id") for event in receiver.events.values()] == ["seats#1", "seats#2"]
 
 
-async def test_no_read_of_a_sender_accepts_a_node_that_lags(add, receiver, async_bank, monkeypatch):
+async def test_no_read_of_the_changes_accepts_a_node_that_lags(add, receiver, async_bank, monkeypatch):
     """Such a node would seem to have lost events, and `skip` would then make the receiver undo real payments."""
-    webhook, read_call, modes = await expire_holds(async_bank, add, 1), calls.read_call, set()
-    monkeypatch.setattr(calls, "read_call", lambda query, mode, *rest: modes.add(mode) or read_call(query, mode, *rest))
+    webhook, list_changes, modes = await expire_holds(async_bank, add, 1), calls.list_changes, set()
+    monkeypatch.setattr(calls, "list_changes", lambda *given: modes.add(given[4]) or list_changes(*given))
     await send_all(webhook, async_bank)
     assert (receiver.names, modes) == (["seats"], {LINEARIZABLE})
 
