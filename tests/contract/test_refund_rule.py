@@ -96,6 +96,7 @@ def test_refunds_at_the_same_time_drift_a_cent_each_and_the_next_catches_up(clie
     assert max(drifts) > 1, "the refunds did not overlap"
 
 
+@pytest.mark.nightly
 def test_each_refund_of_0_12_0_gets_its_recorded_outcome_and_the_next_one_catches_up(tmp_path):
     unpack_folder("refunds-0.12.0", tmp_path)
     (tmp_path / "bank").rename(tmp_path / "n1")

@@ -194,6 +194,7 @@ def test_both_clients_record_the_same_legs_and_repeat_the_calls_of_the_other(age
     assert any(tmp_path.rglob("*.rows")) == (age == "old")
 
 
+@pytest.mark.nightly
 def test_both_clients_do_the_same_for_a_seller_who_sees_only_its_own_legs(tmp_path):
     tokens = [make_token(bytes([seed]) * TOKEN_BYTES) for seed in range(len(SHAPES))]
     callers = tmp_path / "tokens.toml"

@@ -197,6 +197,7 @@ def test_it_makes_transactions_and_the_checkout_in_its_readme_pays_once(tmp_path
             assert run_example("example_checkout", folder, address) == "[ 'order-7#1', 'order-7#2' ] 9700n\n"
 
 
+@pytest.mark.nightly
 @pytest.mark.processes
 @pytest.mark.usefixtures("typescript")
 def test_it_makes_holds_and_the_card_payment_in_its_readme_pays_once(tmp_path):
@@ -209,6 +210,7 @@ def test_it_makes_holds_and_the_card_payment_in_its_readme_pays_once(tmp_path):
             assert run_example("example_card", folder, address) == "captured 6000n 21600n\n"
 
 
+@pytest.mark.nightly
 @pytest.mark.processes
 @pytest.mark.usefixtures("typescript")
 def test_it_spends_from_several_accounts_and_the_python_client_repeats_its_calls(tmp_path):
@@ -235,6 +237,7 @@ def test_it_refunds_parts_of_payments(tmp_path):
         run("node", "--test", "build/refunds.test.mjs", BANK_GATEWAY=address)
 
 
+@pytest.mark.nightly
 @pytest.mark.processes
 @pytest.mark.usefixtures("typescript")
 def test_the_sum_in_its_readme_stops_at_a_restore_and_counts_no_payment_twice(tmp_path):
@@ -266,6 +269,7 @@ def test_the_sum_in_its_readme_stops_at_a_restore_and_counts_no_payment_twice(tm
         assert run("node", "example.mjs", cwd=folder) == "3500n\n"
 
 
+@pytest.mark.nightly
 @pytest.mark.processes
 @pytest.mark.usefixtures("typescript")
 def test_it_pays_in_the_bank_that_most_of_its_nodes_and_gateways_show(tmp_path):
@@ -400,6 +404,7 @@ def test_no_money_moves_twice_while_a_gateway_and_the_leader_are_killed(tmp_path
             pay_while_killing(victims, (cluster.gateway_address, second.address))
 
 
+@pytest.mark.nightly
 @pytest.mark.faults
 @pytest.mark.processes
 @pytest.mark.usefixtures("typescript")

@@ -104,6 +104,7 @@ def test_web_server_that_hosts_the_folder_answers_only_with_what_the_archive_has
             assert stale_balance(bank) == 1
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 @pytest.mark.processes
 def test_served_folder_waits_for_backup_run_in_its_grpc_calls(folder, archive, tmp_path):
@@ -129,6 +130,7 @@ def test_served_folder_waits_for_backup_run_in_its_grpc_calls(folder, archive, t
             assert [transfer("second")] == ends(archive)
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 @pytest.mark.processes
 @pytest.mark.parametrize("flags", [(), ("--shared",)])
@@ -185,6 +187,7 @@ def test_servers_pay_without_a_shipper_if_they_are_told_to(command, folder, arch
         assert stale_balance(bank) == 1
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 @pytest.mark.processes
 def test_bank_with_an_archive_grows_into_a_cluster_and_never_waits_again(folder, archive, tmp_path):

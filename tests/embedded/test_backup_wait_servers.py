@@ -37,6 +37,7 @@ def serve_until(stop, shop, instance):
     assert (customers.errors, instance.warnings()) == ([], [])
 
 
+@pytest.mark.nightly
 @pytest.mark.parametrize("count", [2, pytest.param(DEPLOYS, marks=pytest.mark.nightly)])
 def test_deploys_under_load_lose_nothing_and_fail_no_call_of_the_instance_with_the_traffic(shop, count):
     deploys = shop.deploy_under_load(count)

@@ -182,6 +182,7 @@ def test_deleted_snapshots_are_replaced_and_nothing_is_lost(tmp_path, checks_oft
         assert bank.get_balance("bob").balance == 3
 
 
+@pytest.mark.nightly
 @pytest.mark.faults
 def test_only_node_closes_once_it_has_lost_a_history_file_and_its_ids(folder_with_history, checks_often):
     with open_bank(folder := folder_with_history) as bank:

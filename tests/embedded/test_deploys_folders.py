@@ -103,6 +103,7 @@ def test_folder_with_other_files_is_refused_and_not_changed(instances):
     assert files_of(folder) == {folder / "thesis.txt": b"mine"}
 
 
+@pytest.mark.nightly
 @long
 def test_workers_that_open_one_missing_folder_at_once_fetch_it_once(instances, monkeypatch):
     instances.start_first()
@@ -242,6 +243,7 @@ def test_folder_that_is_far_behind_is_fetched_again(instances, frequent_bases, i
     instances.assert_archive_has("first", *tx_ids, "last")
 
 
+@pytest.mark.nightly
 @long
 @for_each_kind
 def test_folder_that_a_restore_has_replaced_gets_the_restored_bank(instances):

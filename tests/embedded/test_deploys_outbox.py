@@ -85,6 +85,7 @@ def test_worker_of_a_standby_sends_an_entry_that_nobody_else_does(instances, ses
     assert paid_ids(new) == ["first", "order"]
 
 
+@pytest.mark.nightly
 @long
 def test_standby_pauses_an_entry_whose_handler_ends_each_process(instances, sessions, monkeypatch):
     monkeypatch.setattr(fatal, "PAUSE_S_MIN", 10 * GIVE_UP_S)

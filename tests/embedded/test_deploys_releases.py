@@ -77,6 +77,7 @@ def test_start_after_a_server_is_refused(instances):
             assert_start_is_refused(instances, name)
 
 
+@pytest.mark.nightly
 @pytest.mark.parametrize(("waits", "ending"), [(True, "close"), (False, "kill")])
 def test_start_after_the_release_needs_one_restore_because_it_records_no_closing(instances, run_release, waits, ending):
     run_release("released", "first", waits=waits)

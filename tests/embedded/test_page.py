@@ -76,6 +76,7 @@ def test_first_example_pays_once_if_it_runs_twice(reader):
         assert bank.get_balance("bob").balance == 30_00
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 @pytest.mark.processes
 def test_bank_grows_from_a_folder_to_three_nodes_with_its_money_intact(reader):

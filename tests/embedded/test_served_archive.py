@@ -147,6 +147,7 @@ def test_node_that_was_only_served_follows_a_move_but_takes_no_spare_for_one(fol
         start_server(folder, spare)
 
 
+@pytest.mark.nightly
 def test_node_that_names_its_archive_waits_only_while_it_is_the_only_voter(folder, archive, tmp_path):
     (tmp_path / "n2").mkdir()
     first, second = Server(folder), Server(tmp_path / "n2")
@@ -169,6 +170,7 @@ def with_second_node(first, archive, *flags):
         yield bank
 
 
+@pytest.mark.nightly
 def test_learner_does_not_end_the_waiting_of_the_only_voter(folder, archive):
     first = Server(folder)
     with first.running(archive) as bank, with_second_node(first, archive, "--learner") as at_learner:
@@ -187,6 +189,7 @@ def test_only_voter_with_a_learner_does_not_leave_its_archive_by_a_setting(folde
         start_server(folder, str(tmp_path / "other"))
 
 
+@pytest.mark.nightly
 def test_folder_waits_again_after_its_second_node_is_removed(folder, archive):
     assert_pays(folder, archive)
     first = Server(folder)
@@ -205,6 +208,7 @@ def test_folder_of_a_cluster_does_not_open_with_a_backup_that_it_could_not_wait_
         waiting(folder, archive)
 
 
+@pytest.mark.nightly
 def test_node_that_grows_into_a_cluster_remembers_that_its_archive_has_existed(folder, archive):
     (first := restored(folder, archive)).pay_once(archive)
     move(archive)

@@ -292,6 +292,7 @@ def test_balances_that_do_not_add_up_are_damage():
 # The copy of term and vote
 
 
+@pytest.mark.nightly
 @pytest.mark.seeds
 @pytest.mark.parametrize("apart", BITS_APART)
 def test_flipped_bit_in_the_copy_of_term_and_vote_is_found_unless_no_start_reads_it(bank, apart):

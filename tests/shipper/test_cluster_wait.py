@@ -63,6 +63,7 @@ def test_wait_returns_with_the_write_in_the_archive_also_across_a_change_of_the_
             bank.backup.wait()
 
 
+@pytest.mark.nightly
 def test_wait_fails_while_two_archives_have_the_same_name(tmp_path, monkeypatch):
     name = "/proc/self/cwd/archive"  # Each shipper finds another folder there, as on two machines.
     with LocalCluster(tmp_path / "cluster", nodes=2, settings=backed_up(name)) as cluster:
@@ -119,6 +120,7 @@ def test_only_a_shipper_of_the_named_archive_confirms(tmp_path, in_folder):
         assert "takes no payments" not in (cluster.directory / "spare.log").read_text()
 
 
+@pytest.mark.nightly
 def test_shipper_takes_no_empty_volume_for_the_named_archive_even_at_a_leader_that_never_saw_it(tmp_path, in_folder):
     with LocalCluster(tmp_path / "cluster", settings=backed_up(in_folder)) as cluster:
         cluster.start()
@@ -145,6 +147,7 @@ def test_shipper_takes_no_empty_volume_for_the_named_archive_even_at_a_leader_th
                 assert ends(in_folder)[-1] >= index
 
 
+@pytest.mark.nightly
 def test_running_shipper_confirms_nothing_until_the_volume_of_the_named_archive_is_back(tmp_path, in_folder):
     with LocalCluster(tmp_path / "cluster", nodes=2, settings=backed_up(in_folder)) as cluster:
         cluster.start()
@@ -161,6 +164,7 @@ def test_running_shipper_confirms_nothing_until_the_volume_of_the_named_archive_
             assert ends(in_folder)[-1] >= index
 
 
+@pytest.mark.nightly
 def test_many_waiters_leave_their_client_room_for_payments_and_all_return(tmp_path, in_folder):
     with (
         LocalCluster(tmp_path / "cluster", nodes=2, settings=backed_up(in_folder)) as cluster,
@@ -196,6 +200,7 @@ def test_without_the_setting_there_is_no_backup_even_while_the_cluster_is_down(t
                 bank.backup.wait(timeout_s=0.2)
 
 
+@pytest.mark.nightly
 def test_every_writer_may_wait_at_any_node_and_only_an_operator_may_confirm(tmp_path, in_folder):
     callers = [f'[{one}]\nrole = "{one}"\ntoken = "{hash_token(f"bank_{one}")}"\n{RIGHTS[one]}' for one in RIGHTS]
     (tmp_path / "tokens.toml").write_text("".join(callers))
@@ -222,6 +227,7 @@ def test_every_writer_may_wait_at_any_node_and_only_an_operator_may_confirm(tmp_
         assert all("PERMISSION_DENIED" in line for line in confirmations)
 
 
+@pytest.mark.nightly
 def test_wait_names_a_restored_bank_that_has_taken_over_and_then_the_fork(tmp_path, in_folder, patience):
     with LocalCluster(tmp_path / "cluster", nodes=2, settings=backed_up(in_folder)) as cluster:
         cluster.start()

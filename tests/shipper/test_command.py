@@ -74,6 +74,7 @@ def test_a_signal_ships_what_the_interval_held_back(cluster, bank, in_folder, nu
     assert f"index {last}" in whole_log(shipper)
 
 
+@pytest.mark.nightly
 def test_an_outage_of_the_cluster_is_logged_with_its_end(cluster, bank, in_folder):
     node = cluster.nodes[N1]
     with shipping(cluster, in_folder) as shipper:

@@ -219,6 +219,7 @@ def test_of_two_instances_that_wait_only_one_goes_on(start, archive):
     assert Archive(archive).check().ok
 
 
+@pytest.mark.nightly
 @pytest.mark.faults
 @pytest.mark.parametrize("waits", [True])
 def test_a_rehearsal_with_the_real_archive_stops_production_until_a_keep(start, archive, tmp_path):
@@ -249,6 +250,7 @@ def test_a_copy_of_the_folder_answers_stale_reads_until_its_notes_are_deleted(st
         pay(bank)
 
 
+@pytest.mark.nightly
 @pytest.mark.faults
 @pytest.mark.parametrize("waits", [False])
 def test_instances_that_overlap_without_backup_wait_fork_only_if_both_pay(start):

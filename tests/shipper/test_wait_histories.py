@@ -270,6 +270,7 @@ def test_no_rare_race_loses_a_payment_or_stops_the_bank(monkeypatch):
     assert RARE - run_seeds(run_history, range(28, 300)).keys() == set()
 
 
+@pytest.mark.nightly
 @pytest.mark.seeds
 def test_further_histories_lose_no_payment(monkeypatch):
     shrink_limits(monkeypatch, base_objects=6)

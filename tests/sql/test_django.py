@@ -98,6 +98,7 @@ def test_migration_makes_the_same_tables_and_forked_workers_pay_each_request_onc
     assert (app.notes(), balances_of(project)["bob"]) == (list("abcd"), 4)
 
 
+@pytest.mark.nightly
 @on("blocking-sqlite")
 def test_commands_run_check_and_resend(app, project):
     app.promise("a")

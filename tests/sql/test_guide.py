@@ -164,6 +164,7 @@ def test_repair_stops_at_a_handler_that_it_does_not_know_and_renewal_is_paid_onc
     game["engine"].dispose()
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 @pytest.mark.seeds
 @pytest.mark.parametrize("seed", [1, 2])

@@ -63,6 +63,7 @@ def assert_each_order_is_paid_and_delivered_once(app, bank, outbox, expected):
     assert outbox.check().ok
 
 
+@pytest.mark.nightly
 @pytest.mark.parametrize("app", cases(*FRAMEWORKS), indirect=True)
 def test_shop_survives_bursts_two_releases_and_both_restores(app, site, releases):
     outbox, tables = releases[2].outbox, [*METADATA.tables, *TABLES]

@@ -20,6 +20,7 @@ FLASK = re.search(r"`(flask .* run) --port", (EXAMPLES / "trades/README.md").rea
 BUYERS = [f"buyer{number}" for number in range(30)]
 
 
+@pytest.mark.nightly
 @pytest.mark.parametrize("start", [UVICORN, FLASK], ids=["fastapi", "flask"])
 def test_each_buyer_of_a_burst_pays_the_previous_one(app, pgbouncer_url, tmp_path, monkeypatch, start):
     def put(token, item="sword", key="k"):

@@ -144,6 +144,7 @@ def world(server, request, monkeypatch):
     return open_world
 
 
+@pytest.mark.nightly
 @on_asyncio
 async def test_concurrent_payments_share_workflows_and_get_their_own_outcomes(world):
     async with world() as world:
@@ -240,6 +241,7 @@ async def test_many_small_groups_run_together():
         assert await banks.money() == (68, 0, 132)
 
 
+@pytest.mark.nightly
 @on_asyncio
 async def test_outage_adds_no_events_and_few_holds_and_spares_other_clusters(world):
     async with world() as world:

@@ -250,6 +250,7 @@ async def test_workflow_fails_if_its_hold_was_released_after_the_credit(world):
         assert (await world.handle.describe()).status is WorkflowExecutionStatus.FAILED
 
 
+@pytest.mark.nightly
 def test_python_of_the_page_prints_what_its_comments_say(tmp_path, capsys):
     needs_temporal()
     with servers(tmp_path, nodes=1) as (temporal, local):
@@ -261,6 +262,7 @@ def test_python_of_the_page_prints_what_its_comments_say(tmp_path, capsys):
         run_checked(code, {}, capsys)
 
 
+@pytest.mark.nightly
 def test_example_pays_once_and_outlasts_a_killed_cluster():
     needs_temporal()
     assert "python -m examples.several_clusters\n" in PAGE

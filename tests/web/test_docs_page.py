@@ -55,6 +55,7 @@ def test_the_examples_work_in_a_new_folder_without_a_token(tmp_path):
     assert "$TOKEN" not in run_examples(tmp_path, tmp_path / "bank")
 
 
+@pytest.mark.nightly
 def test_the_examples_work_in_a_new_cluster_with_a_token_of_the_role_that_the_page_names(tmp_path):
     with secured_node(tmp_path) as url:
         assert "the role <code>admin</code>" in run_examples(tmp_path, url)

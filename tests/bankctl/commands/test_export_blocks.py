@@ -367,6 +367,7 @@ def test_an_export_that_is_cut_short_says_how_far_it_got_and_is_continued(export
     assert (exporter.file.read_bytes(), exporter.by_column) == (expected, 32)
 
 
+@pytest.mark.nightly
 @pytest.mark.seeds
 def test_a_file_that_was_cut_after_any_line_is_continued(exporter):
     with one_node(RandomHistory(1, entries=5)) as node:

@@ -123,6 +123,7 @@ def test_kept_cluster_continues_and_a_killed_node_is_reported(tmp_path):
     assert "Accounts: alice 975.00, bob 525.00, carol 250.00, dave 0.00" in again
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 def test_kept_cluster_of_another_size_is_refused_in_words(tmp_path):
     with demo("--keep", str(tmp_path), "--nodes", "1") as process:

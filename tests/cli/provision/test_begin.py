@@ -97,6 +97,7 @@ def test_begin_says_that_it_cannot_write_the_note(has_data, manual_begin, code, 
     assert said in " ".join(capsys.readouterr().err.split())
 
 
+@pytest.mark.nightly
 @pytest.mark.processes
 @pytest.mark.faults
 def test_local_cluster_begins_a_new_bank_after_its_data_was_deleted_but_its_node_alone_does_not(tmp_path):

@@ -78,6 +78,7 @@ def write_purchases(banks, random):
     return times_ns
 
 
+@pytest.mark.nightly
 @pytest.mark.parametrize("seed", [0, 2, *(pytest.param(seed, marks=pytest.mark.seeds) for seed in (1, 3))])
 def test_a_period_has_the_payments_of_the_whole_list_that_were_recorded_in_it(clients, seed, monkeypatch):
     if seed % 2:  # The period is then the shorter list for a text, and not the matches before it.

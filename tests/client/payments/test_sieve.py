@@ -50,6 +50,7 @@ def test_each_figure_finds_its_payments(bank):
             assert found == [tx_id for tx_id, figures in lines if amount in figures]
 
 
+@pytest.mark.nightly
 @EACH_AGE
 @pytest.mark.parametrize("seed", [0, *[pytest.param(seed, marks=pytest.mark.nightly) for seed in range(1, 12)]])
 @pytest.mark.parametrize("for_console", [False, True])

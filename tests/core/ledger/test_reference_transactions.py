@@ -79,6 +79,7 @@ def test_both_banks_agree_on_waterfalls_and_caps():
         assert seen["continues", LegKind.TRANSFER, reason, False]
 
 
+@pytest.mark.nightly
 @pytest.mark.seeds
 def test_they_agree_on_extensions_and_captures_beyond_a_hold():
     seen = seen_in(range(6), AimedWithCards) + compare(6, StoredFiles(), AimedWithCards)

@@ -46,6 +46,7 @@ def test_leader_dies_before_the_dry_run_the_record_or_the_rows(cluster, tmp_path
         assert got(bank) == ONCE
 
 
+@pytest.mark.nightly
 def test_killed_sender_goes_on_with_a_new_leader_and_two_senders_race(cluster, tmp_path):
     def start(file):
         return subprocess.Popen([sys.executable, "-m", "bankctl", *words(cluster, file)], stdout=subprocess.PIPE)

@@ -69,6 +69,7 @@ def test_dashboard_shows_the_end_of_a_leader_and_its_return(page, tmp_path):
         page.wait("#problems", f"{follower} has not answered since")
 
 
+@pytest.mark.nightly
 def test_dashboard_needs_a_token_where_calls_need_one_and_works_by_keyboard(page, tmp_path):
     token = make_token(bytes(TOKEN_BYTES))
     tokens = tmp_path / "tokens.toml"

@@ -120,6 +120,7 @@ class SecuredCluster(LocalCluster):
         return False
 
 
+@pytest.mark.nightly
 @pytest.mark.parametrize("role", ["leader", "follower"])
 def test_bank_goes_on_and_revokes_a_token_whichever_call_to_a_volume_hangs(tmp_path, role):
     with SecuredCluster(tmp_path, is_backed_up=True) as cluster, cluster.begin() as bank, cluster.shipping():

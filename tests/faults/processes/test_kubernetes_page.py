@@ -173,6 +173,7 @@ def test_pods_are_alive_and_not_ready_until_the_command_which_needs_all_and_may_
     assert pods.must(BEGIN) == "bank-0 has data already. Nothing was changed.\n"
 
 
+@pytest.mark.nightly
 def test_one_lost_volume_is_replaced(bank):
     bank.lose("bank-2")
     bank.wait_for("replace-node bank-2", "bank-2")

@@ -143,6 +143,7 @@ def test_lost_disk_is_replaced_where_nodes_require_tls_and_tokens(tmp_path):
         assert "the cluster still has a majority: n1 and n2" in shown
 
 
+@pytest.mark.nightly
 @pytest.mark.faults
 def test_lost_majority_is_given_up_for_what_a_survivor_has(cluster):
     files = {node: str(process.config_path) for node, process in cluster.nodes.items()}

@@ -95,6 +95,7 @@ def is_up(shell):
     return shell("systemctl is-system-running || true").strip() in ("running", "degraded")
 
 
+@pytest.mark.nightly
 def test_systemd_starts_reloads_watches_and_stops_a_node(shell):
     def state(name):
         return shell(f"systemctl show --value --property {name} bankd").strip()

@@ -59,6 +59,7 @@ def versions(cluster):
     return {status_of(cluster, node_id).cluster_version for node_id in cluster.nodes}
 
 
+@pytest.mark.nightly
 @pytest.mark.parametrize("version", [1, 9])
 def test_new_fields_are_refused_under_an_old_leader_and_recorded_under_a_new_one(tmp_path, release_0_12_0, version):
     (tmp_path / "sitecustomize.py").write_text(LIMITED.format(version))

@@ -157,6 +157,7 @@ def operator(cluster, release_0_12_0):
     operator.leave()
 
 
+@pytest.mark.nightly
 @pytest.mark.faults
 def test_page_on_upgrades_can_be_followed_while_clients_of_both_versions_pay(cluster, operator, release_0_12_0):
     cluster.start()
@@ -248,6 +249,7 @@ def test_stored_cluster_starts_with_new_nodes_is_raised_by_itself_and_pays(tmp_p
         check_stored_data_and_pay(cluster, client, version)
 
 
+@pytest.mark.nightly
 @pytest.mark.faults
 def test_0_12_0_below_version_12_is_raised_by_the_first_new_leader_and_can_still_roll_back(tmp_path, release_0_12_0):
     with stored_cluster(tmp_path, 9) as cluster, cluster.client(timeout_s=GIVE_UP_S) as client:

@@ -107,6 +107,7 @@ def call(program, cluster, code, **options):
     return program.output("-c", f"{connect}{code}bank.close()", *cluster.endpoints, **options)
 
 
+@pytest.mark.nightly
 def test_each_release_continues_the_page_tokens_and_positions_of_the_other(release_0_12_0, tmp_path):
     with one_node(tmp_path, TODAY) as cluster:
         call(release_0_12_0, cluster, FILL)
@@ -178,6 +179,7 @@ def test_node_js_gets_the_same_results_and_the_other_release_repeats_its_writes(
             assert differences(expected, node_js_tour(package, cluster)) == []
 
 
+@pytest.mark.nightly
 @pytest.mark.parametrize("subject", ["transactions", "holds", "spending"])
 def test_node_js_client_of_0_12_0_passes_its_own_tests_at_a_new_node(released_package, tmp_path, subject):
     with one_node(tmp_path, TODAY) as cluster:

@@ -127,6 +127,7 @@ def test_folder_in_which_0_12_0_has_paid_outside_the_archive_is_never_set_aside(
         assert not refused.value.can_restore
 
 
+@pytest.mark.nightly
 def test_process_that_waits_refuses_a_host_of_0_12_0_that_does_not(release_0_12_0, tmp_path):
     folder, archive = tmp_path / "bank", tmp_path / "archive"
     with opened(folder, archive) as bank:

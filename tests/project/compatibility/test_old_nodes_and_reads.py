@@ -28,6 +28,7 @@ def reports(bank, index):
     ]
 
 
+@pytest.mark.nightly
 @pytest.mark.parametrize("seed", range(4))
 def test_old_and_new_nodes_give_the_same_results(tmp_path, release_0_12_0, seed, monkeypatch):
     monkeypatch.setattr(row_source, "SIFTED_PAGE_MIN", 0)

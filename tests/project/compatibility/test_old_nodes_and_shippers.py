@@ -47,6 +47,7 @@ def test_shippers_of_both_releases_continue_one_timeline(is_node_old, release_0_
         assert bank.get_balance("bob").balance == 3
 
 
+@pytest.mark.nightly
 def test_clients_can_wait_during_the_upgrade_and_the_rollback_of_backed_up(release_0_12_0, tmp_path):
     archive = str(tmp_path / "archive")
 
@@ -88,6 +89,7 @@ def test_clients_can_wait_during_the_upgrade_and_the_rollback_of_backed_up(relea
                 pay_and_wait()
 
 
+@pytest.mark.nightly
 def test_archive_in_which_0_12_0_went_back_to_an_older_file_opens_and_restores(release_0_12_0, tmp_path):
     archive, pays = str(tmp_path / "archive"), "bankd.open_bank(sys.argv[1], backup='archive', timeout_s=60)"
     program = f"import bankd, sys\nwith {pays} as bank: bank.transfer('ann', 'bob', 1, tx_id=sys.argv[2])"

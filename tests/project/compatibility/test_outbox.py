@@ -152,6 +152,7 @@ for tx_id in parts:
 """
 
 
+@pytest.mark.nightly
 def test_0_12_0_leaves_our_partial_refunds_pending_and_knows_their_retries(release_0_12_0, tmp_path):
     assert in_shop(TODAY, ORDERS + PARTS + ADD_PARTS, tmp_path) == "True\n" * 5
     on_0_12_0 = in_shop(release_0_12_0, ORDERS + PARTS + ADD_PARTS + ALL_PENDING, tmp_path)
@@ -165,17 +166,20 @@ def test_0_12_0_leaves_our_partial_refunds_pending_and_knows_their_retries(relea
     ]
 
 
+@pytest.mark.nightly
 def test_partial_refunds_that_0_12_0_has_added_are_retries_for_us(release_0_12_0, tmp_path):
     assert in_shop(release_0_12_0, ORDERS + PARTS + ADD_PARTS, tmp_path) == "True\n" * 5
     assert in_shop(TODAY, ORDERS + PARTS + ADD_PARTS, tmp_path) == "False\n" * 5
 
 
+@pytest.mark.nightly
 def test_0_12_0_sends_our_refund_of_a_whole_payment(release_0_12_0, tmp_path):
     add = ORDERS + "print(add('all', refund('fee')))\n"
     assert in_shop(TODAY, add, tmp_path) == "True\n"
     assert in_shop(release_0_12_0, add + "paid('all')\n", tmp_path) == "False\nfee#2=100 fee#1=1000\n"
 
 
+@pytest.mark.nightly
 def test_flush_before_the_upgrade_pays_a_refund_that_we_would_refuse(release_0_12_0, tmp_path):
     add = ORDERS + "print(add('part', refund('cashback', amount=450, payer='ann', pro_rata=True)))\n"
     in_shop(release_0_12_0, add, tmp_path)
@@ -192,6 +196,7 @@ except errors.BankError as error:
 """
 
 
+@pytest.mark.nightly
 def test_our_flush_frees_the_key_of_a_refund_that_was_pending_at_a_rollback(release_0_12_0, tmp_path):
     in_shop(TODAY, ORDERS + "add('ticket', refund('tickets', legs=['tickets#2', 'tickets#3']))\n", tmp_path)
     assert in_shop(release_0_12_0, ORDERS + BLOCKED_KEY, tmp_path) == "ENTRY_TOO_NEW\n"
@@ -228,6 +233,7 @@ with Session() as session:
 """
 
 
+@pytest.mark.nightly
 def test_mirror_of_0_12_0_continues_the_tables_of_a_rebuild(release_0_12_0, tmp_path):
     in_shop(release_0_12_0, MIRROR.format(call="catch_up"), tmp_path)
     in_shop(TODAY, MIRROR.format(call="rebuild"), tmp_path)

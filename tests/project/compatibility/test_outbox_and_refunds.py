@@ -96,6 +96,7 @@ for number, (amount, payer, pro_rata, force, part) in enumerate(forms):
 """
 
 
+@pytest.mark.nightly
 def test_call_without_legs_is_stored_as_by_0_12_0_except_for_the_name_of_a_part(release_0_12_0, tmp_path_factory):
     was, now = (
         in_shop(program, ADD_EVERY_FORM + PRINT_STORED, tmp_path_factory.mktemp("shop")).splitlines()
@@ -126,6 +127,7 @@ print(*[bank.get_balance(name).balance for name in ("bob", "cy")], bank.get_tran
 """
 
 
+@pytest.mark.nightly
 def test_0_12_0_leaves_a_refund_with_legs_pending_and_sends_later_entries(release_0_12_0, tmp_path):
     in_shop(TODAY, NAME_LEGS, tmp_path)
     assert in_shop(release_0_12_0, SHOW_STATES, tmp_path) == "pending pending done 150 30 False\n"

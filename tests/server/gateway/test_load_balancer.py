@@ -89,6 +89,7 @@ def balanced(folder, certificates, bank_node):
         yield address, gateways
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 def test_no_call_fails_while_a_gateway_stops(tmp_path, certificates, bank_node):
     numbers, enough = count(), Event()

@@ -57,6 +57,7 @@ def test_history_that_names_no_index_is_decided(seed: int) -> None:
     assert search(records).verdict is Verdict.LINEARIZABLE
 
 
+@pytest.mark.nightly
 @pytest.mark.seeds
 @pytest.mark.parametrize(("clients", "seed"), [(10, 0), (20, 0), (20, 1)])
 def test_history_is_decided_whose_writes_were_lost_in_bursts(clients: int, seed: int) -> None:

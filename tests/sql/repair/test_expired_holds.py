@@ -260,6 +260,7 @@ def test_capture_beyond_a_hold_empties_it_only_before_its_expiry(app, ledger, re
             one.settle("h", 7, beyond_hold=True)
 
 
+@pytest.mark.nightly
 @pytest.mark.seeds
 def test_refunded_pending_capture_ends_its_hold_after_a_kill_at_any_point(app, ledger):
     refund_pending_capture(app, ledger, 80)

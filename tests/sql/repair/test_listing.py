@@ -328,6 +328,7 @@ def test_entry_stays_pending_if_the_database_fails_to_write_its_review(app):
     assert listed(app.outbox.repair()) == {"order:1": REFUNDED}
 
 
+@pytest.mark.nightly
 @pytest.mark.seeds
 @once
 def test_order_is_listed_after_a_kill_at_any_point(app):

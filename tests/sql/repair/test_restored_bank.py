@@ -92,6 +92,7 @@ def test_hold_that_two_outboxes_had_emptied_ends_after_one_has_begun_alone(app, 
         bank.settle("h", 7, beyond_hold=True)
 
 
+@pytest.mark.nightly
 @pytest.mark.seeds
 def test_repair_that_is_killed_at_any_point_ends_the_same(app, ledger, restore):
     spend_around_an_expiry(app, ledger)

@@ -181,6 +181,7 @@ def test_each_order_that_ends_differently_is_listed_in_many_histories(app):
     compare(app, range(3, 25))
 
 
+@pytest.mark.nightly
 @pytest.mark.seeds
 @on("async-asyncpg", "django-psycopg")
 def test_each_order_that_ends_differently_is_listed_on_postgresql(app):

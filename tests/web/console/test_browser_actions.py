@@ -141,6 +141,7 @@ def test_a_double_click_acts_once(tab, host, shared, action):
     assert books_of(shared) == action.after
 
 
+@pytest.mark.nightly
 @each_action
 def test_a_reload_after_a_cut_connection_acts_once(tab, host, shared, action):
     preview(tab, host, action)
@@ -156,6 +157,7 @@ def test_a_reload_after_a_cut_connection_acts_once(tab, host, shared, action):
     assert books_of(shared) == action.after
 
 
+@pytest.mark.nightly
 @each_action
 @pytest.mark.parametrize("fault", ["lose_answer", pytest.param("lose_request", marks=pytest.mark.nightly)])
 def test_sending_again_after_an_unknown_outcome_acts_once(
@@ -176,6 +178,7 @@ def test_sending_again_after_an_unknown_outcome_acts_once(
     assert books_of(faulty_bank) == action.after
 
 
+@pytest.mark.nightly
 def test_back_after_a_refund_leads_to_no_second_one_but_a_new_form_does(tab, host, shared):
     preview(tab, host, REFUND)
     click(tab, "Refund now")

@@ -119,6 +119,7 @@ def visit_pages(tab, home, forms=FORMS):
         yield f"{action}: used"
 
 
+@pytest.mark.nightly
 @pytest.mark.parametrize(
     ("width", "forms"),
     [(390, FORMS[:1]), *(pytest.param(width, FORMS, marks=pytest.mark.nightly) for width in (390, 1280))],

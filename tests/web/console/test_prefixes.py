@@ -168,6 +168,7 @@ def test_no_menu_item_or_statement_leads_a_tenant_to_a_dead_end(tenant):
     assert "b:shop" in [text for _, text in links(page)]
 
 
+@pytest.mark.nightly
 @pytest.mark.processes
 def test_no_page_of_a_tenant_makes_a_call_that_the_node_denies_and_logs(tenant, monkeypatch):
     denials, run = [], AioDriver.run

@@ -89,6 +89,7 @@ async def test_unknown_host_name_is_named_as_the_cause(names):
     assert describe_error(raised.value) == "'name or service not known'"
 
 
+@pytest.mark.nightly
 @pytest.mark.clusters
 @pytest.mark.parametrize(("hung", "has_begun"), [("its own name", False), ("its peers", False), ("its peers", True)])
 async def test_node_ends_in_order_while_names_hang(names, tmp_path, hung, has_begun):

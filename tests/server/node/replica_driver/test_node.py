@@ -124,6 +124,7 @@ def test_unfinished_write_that_was_cut_off_is_logged(caplog):
     assert told.endswith(" why='some of its sectors were not written whole'")
 
 
+@pytest.mark.nightly
 @pytest.mark.faults
 def test_node_that_restarts_in_its_process_frees_its_old_state_before_it_reads_the_disk(monkeypatch):
     """Two states may not fit into the memory."""
