@@ -69,8 +69,8 @@ class Event:
         letters of the position do not count, because they change when a new bank gets its first account.
         Only the `bank.restored` that follows `skip` has no change of its own, and so depends on that call.
         """
-        subject = self.rows[0].tx_id if self.rows else self.account.account if self.account else self.skipped_ns or None
-        identity = f"{place_of(self.position)} {self.time_ns} {subject}"
+        subject = self.rows[0].tx_id if self.rows else self.account and self.account.account
+        identity = f"{place_of(self.position)} {self.skipped_ns or self.time_ns} {subject}"
         prefix = RESTORED_ID_PREFIX if self.types[0] == RESTORED else "evt_"
         return prefix + blake2b(identity.encode(), digest_size=16).hexdigest()
 

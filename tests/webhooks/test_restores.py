@@ -276,6 +276,49 @@ async def test_the_return_to_an_older_fork_undoes_events_that_the_file_does_not_
 
 
 @pytest.mark.slow
+async def test_the_event_of_a_skip_keeps_its_id_when_the_bank_gets_its_next_change(history, add, receiver, monkeypatch):
+    await history.pay()
+    backup = history.copy()
+    await history.pay()
+    async with history.open() as bank:
+        await send_all(webhook := await add(bank, types=["payment.succeeded"]), bank)
+    await history.go_back(backup, "restore")
+    monkeypatch.setattr("bankd.webhooks.webhook.time", SimpleNamespace(time_ns=lambda: time.time_ns() + 10**14))
+    receiver.answer = lambda event: 410
+    async with history.open() as bank:
+        with pytest.raises(WebhookStopped, match="was restored"):
+            await webhook.run(bank)
+        webhook.skip()
+        for _ in range(2):
+            with pytest.raises(WebhookStopped, match="answered 410"):
+                await webhook.run(bank)
+            await bank.transfer("ann", "shop", 1)
+    assert (receiver.arrivals[2:], receiver.names[2:]) == (["bank.restored"] * 2, ["bank.restored"])
+
+
+@pytest.mark.slow
+async def test_a_restore_that_was_read_but_not_sent_hides_no_lost_event(history, add, receiver):
+    await history.pay()
+    backup, forks = history.copy(), []
+    for _ in range(2):
+        await history.go_back(backup, "copy")
+        await history.pay()
+        forks.append(history.copy())
+    await history.go_back(forks[0], "copy")
+    await history.pay()
+    await history.go_back(history.copy(), "restore")
+    await history.pay()
+    receiver.answer = lambda event: 410 if name_of(event) == "p1" else 204
+    async with history.open() as bank:
+        webhook = await add(bank, types=["payment.succeeded"])
+        with pytest.raises(WebhookStopped, match="answered 410"):
+            await webhook.run(bank)
+    await history.go_back(forks[1], "copy")
+    await run_through_loss(history, webhook)
+    assert kept_by(receiver) == history.paid == ["p0", "p2"]
+
+
+@pytest.mark.slow
 async def test_add_refuses_a_lost_position_at_which_the_bank_has_an_older_change(history, add, receiver):
     await history.pay()
     backup, forks = history.copy(), []
