@@ -7,8 +7,8 @@ its stdin:
     python -m bench.harness.callers postgres ACCOUNTS SECONDS CONNECTION
 
 With `bank-checkouts` or `postgres-checkouts`, each call also pays the fee account and the tax account. A *real*
-payment, as in `bank-real-transfers`, also has a currency, a reference and a memo. The bank also needs a token,
-and a tenant its prefix for ids.
+payment, as in `bank-real-transfers`, also has a currency, a reference, a memo and a label. The bank also needs a
+token, and a tenant its prefix for ids.
 """
 
 import json
@@ -104,10 +104,11 @@ def bank_checkouts(accounts: int, endpoints: str) -> Payment:
     return checkout
 
 
-def _orders() -> Iterator[tuple[str, str, str]]:
-    """Yield the currency, the reference and the memo of real payments."""
+def _orders() -> Iterator[tuple[str, str, str, dict[str, str]]]:
+    """Yield the currency, the reference, the memo and the labels of real payments. No two have the same label."""
     shop = getpid()
-    return ((CURRENCY, f"order-{shop}-{order}", f"Your order {order}, thank you") for order in count(100_000))
+    for order in count(100_000):
+        yield CURRENCY, f"order-{shop}-{order}", f"Your order {order}, thank you", {"cart": f"{shop}-{order}"}
 
 
 def bank_real(accounts: int, endpoints: str, token: str, id_prefix: str = "", *, is_checkout: bool) -> Payment:
@@ -118,13 +119,13 @@ def bank_real(accounts: int, endpoints: str, token: str, id_prefix: str = "", *,
     fees, tax = f"acct{accounts - 2}", f"acct{accounts - 1}"
 
     def pay(source: int, target: int) -> None:
-        buyer, seller, (currency, reference, memo) = f"acct{source}", f"acct{target}", next(orders)
+        buyer, seller, (currency, reference, memo, labels) = f"acct{source}", f"acct{target}", next(orders)
         if is_checkout:
             shares = (seller, 78), (fees, 3), (tax, 19)
             parts = [legs.transfer(buyer, payee, amount, currency=currency) for payee, amount in shares]
-            client.submit(parts, reference=reference, memo=memo)
+            client.submit(parts, reference=reference, memo=memo, labels=labels)
         else:
-            client.transfer(buyer, seller, 1, currency=currency, reference=reference, memo=memo)
+            client.transfer(buyer, seller, 1, currency=currency, reference=reference, memo=memo, labels=labels)
 
     return pay
 
@@ -140,12 +141,15 @@ def postgres(statement: str, accounts: int, address: str, *, is_real: bool = Fal
 
 
 def function_of_postgres(connection: "psycopg.Connection", statement: str, *, is_real: bool = False) -> Payment:
-    """The parameters of the statement are an id, a source and a target, and then the texts of a real payment."""
+    """The parameters of the statement are an id, a source and a target, and then the details of a real payment."""
+    from psycopg.types.json import Jsonb
+
     ids = IdSource(urandom, time.time_ns)  # as the bank's client makes them
-    texts: Iterator[tuple[str, ...]] = _orders() if is_real else repeat(())
+    orders = ((*texts, Jsonb(labels)) for *texts, labels in _orders())
+    details: Iterator[tuple[object, ...]] = orders if is_real else repeat(())
 
     def pay(source: int, target: int) -> None:
-        row = connection.execute(statement, (ids.make(), source, target, *next(texts)), prepare=True).fetchone()
+        row = connection.execute(statement, (ids.make(), source, target, *next(details)), prepare=True).fetchone()
         assert row == (True,), "a payment was refused"
 
     return pay
@@ -158,8 +162,8 @@ WORKS: Final[Mapping[str, Callable[..., Payment]]] = {
     "bank-real-checkouts": partial(bank_real, is_checkout=True),
     "postgres": partial(postgres, TRANSFER),
     "postgres-checkouts": partial(postgres, "SELECT checkout(%s, %s, {legs})"),
-    "postgres-real-transfers": partial(postgres, "SELECT real_transfer(%s, %s, %s, 1, %s, %s, %s)", is_real=True),
-    "postgres-real-checkouts": partial(postgres, "SELECT real_checkout(%s, %s, {legs}, %s, %s, %s)", is_real=True),
+    "postgres-real-transfers": partial(postgres, "SELECT real_transfer(%s, %s, %s, 1, %s, %s, %s, %s)", is_real=True),
+    "postgres-real-checkouts": partial(postgres, "SELECT real_checkout(%s, %s, {legs}, %s, %s, %s, %s)", is_real=True),
 }
 
 

@@ -1,17 +1,26 @@
--- Payments as applications send them: with a currency, a reference by which they can be found, a memo, and their caller.
+-- Payments as applications send them: with a currency, a memo, their caller, and a reference and labels to find them by.
 -- They have tables of their own, so that the plain payments of schema.sql do not pay for these columns.
 
 CREATE TABLE wallets (LIKE accounts INCLUDING ALL, currency text NOT NULL) WITH (fillfactor = 50);
-CREATE TABLE real_transfers (LIKE transfers INCLUDING ALL, currency text NOT NULL, reference text, memo text, caller text NOT NULL);
-CREATE TABLE real_checkouts (LIKE checkouts INCLUDING ALL, currency text NOT NULL, reference text, memo text, caller text NOT NULL);
+CREATE TABLE real_transfers (
+    LIKE transfers INCLUDING ALL, currency text NOT NULL, reference text, memo text, labels jsonb, caller text NOT NULL
+);
+CREATE TABLE real_checkouts (
+    LIKE checkouts INCLUDING ALL, currency text NOT NULL, reference text, memo text, labels jsonb, caller text NOT NULL
+);
 CREATE INDEX ON real_transfers (reference);
 CREATE INDEX ON real_checkouts (reference);
+-- The bank finds a payment by any label, and so does `labels @> '{"cart": "7"}'` here. jsonb_path_ops is the smaller and
+-- faster kind of GIN index. A commit only appends to the index's pending list, which is merged later.
+CREATE INDEX ON real_transfers USING gin (labels jsonb_path_ops);
+CREATE INDEX ON real_checkouts USING gin (labels jsonb_path_ops);
 
 -- Like `transfer`. Each account must have the currency.
-CREATE FUNCTION real_transfer(new_id uuid, debited integer, credited integer, moved bigint, code text, order_id text, note text)
+CREATE FUNCTION real_transfer(new_id uuid, debited integer, credited integer, moved bigint, code text, order_id text, note text, tags jsonb)
 RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
-    INSERT INTO real_transfers VALUES (new_id, debited, credited, moved, true, code, order_id, note, current_user) ON CONFLICT (id) DO NOTHING;
+    INSERT INTO real_transfers VALUES (new_id, debited, credited, moved, true, code, order_id, note, tags, current_user)
+    ON CONFLICT (id) DO NOTHING;
     IF NOT FOUND THEN
         RETURN (SELECT succeeded FROM real_transfers WHERE id = new_id);
     END IF;
@@ -35,12 +44,13 @@ BEGIN
 END $$;
 
 -- Like `checkout`. Each account must have the currency.
-CREATE FUNCTION real_checkout(new_id uuid, debited integer, credited integer[], moved bigint[], code text, order_id text, note text)
+CREATE FUNCTION real_checkout(new_id uuid, debited integer, credited integer[], moved bigint[], code text, order_id text, note text, tags jsonb)
 RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
     total bigint := (SELECT sum(amount) FROM unnest(moved) AS amount);
 BEGIN
-    INSERT INTO real_checkouts VALUES (new_id, debited, credited, moved, true, code, order_id, note, current_user) ON CONFLICT (id) DO NOTHING;
+    INSERT INTO real_checkouts VALUES (new_id, debited, credited, moved, true, code, order_id, note, tags, current_user)
+    ON CONFLICT (id) DO NOTHING;
     IF NOT FOUND THEN
         RETURN (SELECT succeeded FROM real_checkouts WHERE id = new_id);
     END IF;

@@ -217,10 +217,12 @@ def test_checkout_in_postgres_pays_all_legs_once_or_none(server, buyer, seller):
 def test_real_payment_in_postgres_checks_its_currency_and_records_its_texts(server, function, payees):
     with server.connect() as connection, connection.transaction(force_rollback=True):
         for tx_id, currency in [(ID, "EUR"), (OTHER_ID, "USD")] * 2:
-            paid = connection.execute(f"SELECT {function}(%s, 1, {payees}, %s, 'order', 'thanks')", (tx_id, currency))
+            statement = f"SELECT {function}(%s, 1, {payees}, %s, 'order', 'thanks', %s)"
+            paid = connection.execute(statement, (tx_id, currency, '{"cart": "7"}'))
             assert paid.fetchone() == (currency == "EUR",)
-        recorded = connection.execute(f"SELECT currency, reference, memo, caller FROM {function}s WHERE succeeded")
-        assert recorded.fetchall() == [("EUR", "order", "thanks", "bench")]
+        columns = "currency, reference, memo, labels, caller"
+        recorded = connection.execute(f"SELECT {columns} FROM {function}s WHERE succeeded")
+        assert recorded.fetchall() == [("EUR", "order", "thanks", {"cart": "7"}, "bench")]
         assert connection.execute("SELECT balance FROM wallets WHERE id = 2").fetchone() == (postgres.OPENING + 5,)
 
 
