@@ -17,9 +17,13 @@ import attrs
 import trio
 
 from bankd.client import BankClient, TransferRequest, legs
-from bankd.client.toolkit.tasks import for_each
 from bankd.errors import DeadlineExceeded, Unavailable
 from bankd.local import LocalCluster
+
+try:
+    from bankd.client.toolkit.tasks import for_each
+except ModuleNotFoundError:  # The comparisons with a release also run this module with the packages of 0.12.0.
+    from bankctl.session.tasks import for_each
 
 ACCOUNTS: Final = 1000
 BATCH: Final = 1000

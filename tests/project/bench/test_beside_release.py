@@ -1,5 +1,9 @@
 """The comparison with a release runs both programs, and pairs their rounds."""
 
+import os
+import subprocess
+import sys
+
 import pytest
 
 from bench.compare import beside_release
@@ -15,6 +19,15 @@ def test_each_ratio_is_of_two_runs_of_one_round_and_the_first_program_changes():
     [line] = beside_release.compare(worker("old"), worker("new"), beside_release.BATCHES[1:2], rounds=2)
     assert asked == [("old", "many"), ("new", "columns"), ("new", "columns"), ("old", "many")]
     assert line[3] == "3.50 (3.00 .. 4.00)"
+
+
+@pytest.mark.tools
+def test_the_workers_can_be_imported_with_the_released_program(tmp_path):
+    beside_release.unpack(beside_release.RELEASE, tmp_path)
+    environment = os.environ | {"PYTHONPATH": f"{tmp_path}{os.pathsep}{beside_release.ROOT}"}
+    subprocess.run(
+        [sys.executable, "-P", "-c", "import bench.compare.calls_beside_release"], env=environment, check=True
+    )
 
 
 @pytest.mark.nightly
