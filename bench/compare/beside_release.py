@@ -64,6 +64,12 @@ CALLS: Final = (
     Load(f"balance reads of {CALLERS} callers", "reads", "reads"),
     Load(f"checkouts of {CALLERS} callers", "checkouts", "checkouts"),
     Load(f"card payments of {CALLERS} callers", "cards", "cards"),
+    Load(f"transfers of {CALLERS} callers, with a label", "callers-label", "callers-label"),
+    Load(f"checkouts of {CALLERS} callers, with a label", "checkouts-label", "checkouts-label"),
+)
+LABELS: Final = (  # This program does both works.
+    Load(f"transfers of {CALLERS} callers", "callers", "callers-label"),
+    Load(f"checkouts of {CALLERS} callers", "checkouts", "checkouts-label"),
 )
 LONG: Final = (
     Load(f"transfers of {PROCESSES} processes", "processes", "processes"),
@@ -118,10 +124,12 @@ def works_of(
         "many-1000": partial(batches, workloads.record, min(accounts, 1000)),
         "single": single,
         "callers": partial(calls, workloads.transfers),
+        "callers-label": partial(calls, workloads.labelled_transfers),
         "hot": partial(calls, workloads.hot_transfers),
         "connections": connections,
         "reads": partial(calls, workloads.reads),
         "checkouts": partial(calls, workloads.checkouts),
+        "checkouts-label": partial(calls, partial(workloads.checkouts, has_label=True)),
         "cards": partial(calls, partial(workloads.card_payments, paid=[])),
         "processes": partial(processes, "bank"),
         "processes-checkouts": partial(processes, "bank-checkouts"),
@@ -212,7 +220,19 @@ def line(title: str, old: Sequence[Figures], new: Sequence[Figures]) -> list[str
     (old_rate, *old_us), (new_rate, *new_us) = [map(statistics.median, zip(*one, strict=True)) for one in (old, new)]
     ratios = [ours[0] / theirs[0] for theirs, ours in zip(old, new, strict=True)]
     times = [f"{number(before)} to {number(now)}" for before, now in zip(old_us, new_us, strict=True)]
-    return [title, number(old_rate), number(new_rate), with_spread(ratios), *(times or ["", "", ""])]
+    cpu_ratios = [total_us(ours) / total_us(theirs) for theirs, ours in zip(old, new, strict=True) if times]
+    rates = [number(old_rate), number(new_rate), with_spread(ratios)]
+    return [title, *rates, *(times or ["", "", ""]), with_spread(cpu_ratios)]
+
+
+def total_us(figures: Figures) -> float:
+    _, leader_us, follower_us, client_us = figures
+    return leader_us + 2 * follower_us + client_us
+
+
+def table(old: str, new: str, lines: Sequence[Sequence[str]]) -> str:
+    times = ["leader (us)", "follower (us)", "client (us)", "all CPU time, ratio"]
+    return markdown(["", f"{old} (/s)", f"{new} (/s)", "times as fast", *times], lines)
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -246,16 +266,18 @@ def main(argv: Sequence[str] | None = None) -> int:
         unpack(options.commit, Path(name))
         sizes = f"--accounts={options.accounts}", f"--rows={options.rows}", f"--worker-seconds={options.worker_seconds}"
         start = partial(started_worker, arguments=["bench.compare.beside_release", "--worker", *sizes])
-        batches, calls, long = [
-            [one for one in loads if one.of_this in options.only] for loads in (BATCHES, CALLS, LONG)
+        batches, calls, long, labels = [
+            [one for one in loads if one.of_this in options.only] for loads in (BATCHES, CALLS, LONG, LABELS)
         ]
         with start(Path(name)) as release, start(ROOT) as this:
             lines = compare(release, this, batches, options.rounds)
             lines += compare(release, this, calls, SHORT_ROUNDS * options.rounds)
             lines += compare(release, this, long, options.rounds)
-    head = ["", f"{options.commit} (/s)", "this program (/s)", "times as fast"]
-    table = markdown([*head, "leader (us)", "follower (us)", "client (us)"], lines)
-    print(f"{table}\n\n{page.stamp()}")
+            print(table(options.commit, "this program", lines), end="\n\n", flush=True)
+            if labels:  # They come last, because they make only this program's history longer.
+                lines = compare(this, this, labels, SHORT_ROUNDS * options.rounds)
+                print(table("without a label", "with a label", lines), end="\n\n")
+    print(page.stamp())
     return 0
 
 

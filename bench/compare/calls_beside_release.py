@@ -20,6 +20,7 @@ from typing import Any, Final
 
 import bankd
 from bench.compare.beside_release import RELEASE, ROOT, Figures, Worker, started_worker, unpack
+from bench.compare.bulk_calls import batch_works, file_works
 from bench.compare.embedded_calls import CALLS, KINDS, Bank, Call, new_serials, time_calls
 from bench.compare.old_bank import history, readers
 from bench.compare.old_bank.__main__ import serving
@@ -32,6 +33,8 @@ MODULE: Final = "bench.compare.calls_beside_release"
 SLOW_CALLS: Final = 25  # in a round, of calls that take milliseconds
 PAUSE_S: Final = 0.003  # The node's thread has returned to its event loop by then.
 BESIDE_READERS: Final = "beside readers"
+# Each part has workers and a table of its own. The value says what its times are of.
+PARTS: Final = {"embedded": "one call", "batches": "one payment", "file": "one payment", "pages": "one call"}
 
 Works = dict[str, Callable[[], Any]]  # All but BESIDE_READERS return the elapsed time and the CPU time of a call.
 
@@ -118,10 +121,15 @@ def _evict(folder: Path) -> None:
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
-def serve(folder: Path, old_bank: str) -> None:
+def serve(folder: Path, part: str, old_bank: Path, file_rows: int) -> None:
     """Do the work that each line of the standard input names, and print its figures. An empty line lists the names."""
     with ExitStack() as opened:
-        works = old_bank_works(Path(old_bank), folder, opened) if old_bank else embedded_works(folder, opened)
+        works = {
+            "embedded": partial(embedded_works, folder, opened),
+            "batches": partial(batch_works, folder, opened),
+            "file": partial(file_works, folder, file_rows),
+            "pages": partial(old_bank_works, old_bank, folder, opened),
+        }[part]()
         print(bankd.__file__, flush=True)
         for name in map(str.strip, sys.stdin):
             print(json.dumps(works[name]() if name else list(works)), flush=True)
@@ -142,11 +150,11 @@ def cells(pairs: Sequence[tuple[Any, Any]], figure: int | str) -> list[str]:
     return [f"{number(before)} to {number(now)}", with_spread([new[figure] / old[figure] for old, new in pairs])]
 
 
-def tables(release: Worker, this: Worker, rounds: int) -> Iterator[str]:
+def tables(release: Worker, this: Worker, unit: str, rounds: int) -> Iterator[str]:
     found = {name: alternate(release, this, name, rounds) for name in this("")}
     beside = found.pop(BESIDE_READERS, None)
     lines = [[name, *cells(pairs, 0), *cells(pairs, 1)] for name, pairs in found.items()]
-    yield markdown(["one call", "elapsed (us)", "elapsed, ratio", "CPU (us)", "CPU, ratio"], lines)
+    yield markdown([unit, "elapsed (us)", "elapsed, ratio", "CPU (us)", "CPU, ratio"], lines)
     if beside:
         yield markdown(["", "medians", "ratio"], [[name, *cells(beside, name)] for name in beside[0][0]])
 
@@ -155,23 +163,25 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog=f"python -m {MODULE}")
     parser.add_argument("--commit", default=RELEASE, help=f"of the program to compare with ({RELEASE})")
     parser.add_argument("--rounds", type=int, default=9, help="how often each is measured (9)")
-    parser.add_argument("--only", choices=["embedded", "pages"], help="measure only this part")
+    parser.add_argument("--only", nargs="+", choices=PARTS, default=PARTS, help="measure only these parts")
+    parser.add_argument("--file-rows", type=int, default=100_000, help="of the payment file (100,000)")
     parser.add_argument("--rows", type=int, default=1_070_000, help="of the old bank (1,070,000)")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="keep the old bank here, and reuse it")
-    parser.add_argument("--worker", metavar="OLD_BANK", help=argparse.SUPPRESS)
+    parser.add_argument("--worker", choices=PARTS, help=argparse.SUPPRESS)
     options = parser.parse_args(argv)
     with tempfile.TemporaryDirectory(prefix="bank-bench-", dir=os.environ.get("BENCH_DIR")) as scratch:
-        if options.worker is not None:
-            serve(Path(scratch), options.worker)
+        keep = Path(options.keep or scratch).resolve()
+        if options.worker:
+            serve(Path(scratch), options.worker, keep / str(options.rows) / "bank", options.file_rows)
             return 0
         unpack(options.commit, Path(scratch))
-        parts = [] if options.only == "pages" else ["--worker="]
-        if options.only != "embedded":
-            history.build(kept := Path(options.keep or scratch, str(options.rows)).resolve(), options.rows)
-            parts.append(f"--worker={kept / 'bank'}")
-        for part in parts:
-            with started_worker(Path(scratch), [MODULE, part]) as release, started_worker(ROOT, [MODULE, part]) as this:
-                for table in tables(release, this, options.rounds):
+        if "pages" in options.only:
+            history.build(keep / str(options.rows), options.rows)
+        shared = f"--keep={keep}", f"--rows={options.rows}", f"--file-rows={options.file_rows}"
+        for part in options.only:
+            start = partial(started_worker, arguments=[MODULE, f"--worker={part}", *shared])
+            with start(Path(scratch)) as release, start(ROOT) as this:
+                for table in tables(release, this, PARTS[part], options.rounds):
                     print(table, end="\n\n", flush=True)
     print(page.stamp())
     return 0

@@ -64,6 +64,10 @@ def pair(number: int, accounts: int = ACCOUNTS) -> tuple[int, int]:
     return source, (source * 7 + 1) % accounts
 
 
+def order_label(number: int) -> dict[str, str]:
+    return {"order": str(number)}
+
+
 def request(number: int, accounts: int = ACCOUNTS) -> TransferRequest:
     source, target = pair(number, accounts)
     return TransferRequest(account(source), account(target), 1)
@@ -101,6 +105,17 @@ async def transfers(client: BankClient, *, callers: int, seconds: float, account
     return await run_callers([partial(_transfer, client, accounts)] * callers, seconds=seconds)
 
 
+async def labelled_transfers(client: BankClient, *, callers: int, seconds: float, accounts: int = ACCOUNTS) -> Rate:
+    """The same, with an order number as a label."""
+
+    async def call(number: int) -> int:
+        source, target = pair(number, accounts)
+        await client.transfer(account(source), account(target), 1, labels=order_label(number))
+        return 1
+
+    return await run_callers([call] * callers, seconds=seconds)
+
+
 async def hot_transfers(client: BankClient, *, callers: int, seconds: float, accounts: int = ACCOUNTS) -> Rate:
     """One transfer a call, and all of them credit the last account."""
 
@@ -111,15 +126,16 @@ async def hot_transfers(client: BankClient, *, callers: int, seconds: float, acc
     return await run_callers([call] * callers, seconds=seconds)
 
 
-async def checkouts(client: BankClient, *, callers: int, seconds: float, accounts: int = ACCOUNTS) -> Rate:
+async def checkouts(
+    client: BankClient, *, callers: int, seconds: float, accounts: int = ACCOUNTS, has_label: bool = False
+) -> Rate:
     """One transaction a call: a buyer pays a seller, a fee and a tax. The last two accounts get all fees and taxes."""
     fees, tax = account(accounts - 2), account(accounts - 1)
 
     async def call(number: int) -> int:
         buyer, seller = map(account, pair(number, accounts - 2))
-        await client.submit(
-            [legs.transfer(buyer, seller, 78), legs.transfer(buyer, fees, 3), legs.transfer(buyer, tax, 19)]
-        )
+        parts = [legs.transfer(buyer, seller, 78), legs.transfer(buyer, fees, 3), legs.transfer(buyer, tax, 19)]
+        await (client.submit(parts, labels=order_label(number)) if has_label else client.submit(parts))
         return 1
 
     return await run_callers([call] * callers, seconds=seconds)

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from bench.compare import beside_release
+from bench.compare import beside_release, calls_beside_release
 from bench.harness import page
 
 
@@ -35,6 +35,15 @@ def test_the_workers_can_be_imported_with_the_released_program(tmp_path):
 def test_the_workloads_still_run_with_the_released_program(capsys, monkeypatch):
     monkeypatch.setattr(beside_release, "SHORT_ROUNDS", 1)
     assert beside_release.main(["--accounts=200", "--rows=1000", "--rounds=1", "--worker-seconds=1"]) == 0
-    [(_head, *lines)] = page.tables_of(capsys.readouterr().out)
+    [(_head, *lines), (_, *with_labels)] = page.tables_of(capsys.readouterr().out)
     loads = *beside_release.BATCHES, *beside_release.CALLS, *beside_release.LONG
     assert [line[0] for line in lines] == [load.title for load in loads]
+    assert [line[0] for line in with_labels] == [load.title for load in beside_release.LABELS]
+
+
+@pytest.mark.nightly
+@pytest.mark.tools
+def test_batches_and_the_payment_file_still_run_with_the_released_program(capsys):
+    assert calls_beside_release.main(["--only", "batches", "file", "--file-rows=20", "--rounds=1"]) == 0
+    batches, file = page.tables_of(capsys.readouterr().out)
+    assert (len(batches), len(file)) == (9, 2)
