@@ -1,0 +1,1 @@
+"""What each optional argument of a payment, and each setting of an account, costs."""
