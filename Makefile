@@ -197,7 +197,7 @@ bench-peers: $(STAMP)  ## the same work on PostgreSQL, etcd and this project; RO
 	$(PY) -m bench.compare.peers $(if $(ROWS),--rows $(ROWS)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(SECONDS),--seconds $(SECONDS))
 
 # Each step is a module of bench/ that writes its own table. A step that fails does not stop the others.
-STEPS := compare.peers compare.zones compare.embedded compare.old_bank compare.grpc_load features.tls features.connections features.webhooks features.backup_wait scale.memory
+STEPS := compare.peers compare.zones compare.embedded compare.old_bank compare.grpc_load features.tls features.connections features.webhooks features.options features.backup_wait scale.memory
 PAGES := docs/reference/performance.md bench/README.md docs/operate/backup.md
 
 performance: $(STAMP)  ## measure the tables of the manual again, and write them there (about 40 minutes, on a quiet machine); STEPS=scale.memory chooses
