@@ -87,8 +87,10 @@ class BankOperations(Client, Protocol):
         """
         tx_id = id_or_new(self, tx_id)
         # All three flags must be exactly False. Any other value, even 0, goes to `legs.transfer`, which validates it.
-        if value_date is None and not labels and up_to is force is to_ceiling is False:
-            row = calls.transfer_row(source, target, amount, tx_id, memo=memo, reference=reference, currency=currency)
+        if up_to is force is to_ceiling is False:
+            row = calls.transfer_row(
+                source, target, amount, tx_id, value_date, labels, memo=memo, reference=reference, currency=currency
+            )
             transfer = await send_row(self, row, timeout_s)
         else:
             leg = legs.transfer(
@@ -126,8 +128,10 @@ class BankOperations(Client, Protocol):
           InvalidArgument: the transfer is invalid whatever the ledger holds, and its id stays unused.
         """
         tx_id = id_or_new(self, tx_id)
-        if value_date is None and not labels and up_to is force is to_ceiling is False:
-            row = calls.transfer_row(source, target, amount, tx_id, memo=memo, reference=reference, currency=currency)
+        if up_to is force is to_ceiling is False:
+            row = calls.transfer_row(
+                source, target, amount, tx_id, value_date, labels, memo=memo, reference=reference, currency=currency
+            )
             return await send_row(self, row, timeout_s)
         leg = legs.transfer(source, target, amount, currency=currency, up_to=up_to, force=force, to_ceiling=to_ceiling)
         transaction = transaction_row([leg], tx_id, memo, reference, value_date, labels)
@@ -204,8 +208,8 @@ class BankOperations(Client, Protocol):
         the other values are strings. In `memos`, `references`, `reverses`, `currencies` and `value_dates`, a value may
         be missing.
 
-        A value date is a date, a string such as "2026-11-30", or a midnight without a time zone. Rows with value dates
-        travel as transactions, which is slower.
+        A value date is a date, a string such as "2026-11-30", or a midnight without a time zone. With value dates, a
+        request has at most 1,000 rows.
 
         Without `tx_ids` the client makes ids, which are in the result. A call that is cancelled or interrupted has no
         result, so only ids that you pass make it safe to repeat such a call.

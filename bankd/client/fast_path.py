@@ -15,6 +15,7 @@ from typing import Any, Final, Protocol, cast
 
 from bankd.base.system.signal_errors import raise_if_from_signal_handler
 from bankd.client.bank_operations import BankOperations
+from bankd.client.core.arguments import packed_labels
 from bankd.client.core.batches import Batch
 from bankd.client.core.pending import ClientCall
 from bankd.client.core.transactions import FastTransaction
@@ -24,11 +25,16 @@ from bankd.client.drivers.sync_driver import SyncDriver
 from bankd.client.operations import Client
 from bankd.client.results import Transfer
 from bankd.client.sending.explanations import explain
+from bankd.client.toolkit.arguments import day
 from bankd.client.toolkit.blocking import blocking, run_blocking
 from bankd.client.transaction_operations import TransactionOperations
 from bankd.client.transaction_results import Transaction
+from bankd.core.columns import NO_VALUES
+from bankd.core.ledger.commands import Leg
 from bankd.errors import BankError
+from bankd.types import LegKind
 
+_TRANSFER: Final = LegKind.TRANSFER
 _general_transfer: Final = blocking(BankOperations.transfer)
 _general_submit: Final = blocking(TransactionOperations.submit)
 
@@ -62,18 +68,28 @@ def transfer(
     memo: Any = "",
     reference: Any = "",
     currency: Any = "",
+    value_date: Any = None,
+    labels: Any = None,
     **rare: Any,
 ) -> Transfer:
     if tx_id is None:
         tx_id = client._driver.make_id()
     are_texts = type(tx_id) is type(source) is type(target) is type(memo) is type(reference) is type(currency) is str
-    if are_texts and type(amount) is int and not rare:
-        write = FastTransfer(tx_id, source, target, amount, memo, reference, "", currency)  # "" is `reverses`
-        if (done := _try_fast_path(client, write, timeout_s)) is not None:
-            return done
+    if are_texts and type(amount) is int and not rare and _has_fast_path(client):
+        if value_date is None and not labels:
+            write = FastTransfer(tx_id, source, target, amount, memo, reference, "", currency)  # "" is `reverses`
+            if (done := _try_fast_path(client, write, timeout_s)) is not None:
+                return done
+        else:  # Only a transaction can carry these.
+            leg = Leg(_TRANSFER, source, target, amount, {"currency": currency} if currency else NO_VALUES)
+            noted = FastTransaction(
+                tx_id, (leg,), memo, reference, day("value_date", value_date), packed_labels(labels)
+            )
+            if (transaction := _try_fast_path(client, noted, timeout_s)) is not None:
+                return transaction.legs[0]
     return _general_transfer(
         client, source, target, amount, tx_id=tx_id, timeout_s=timeout_s, memo=memo, reference=reference,
-        currency=currency, **rare,
+        currency=currency, value_date=value_date, labels=labels, **rare,
     )  # fmt: skip
 
 
@@ -86,27 +102,43 @@ def submit(
     tx_id: Any = None,
     memo: Any = "",
     reference: Any = "",
+    value_date: Any = None,
+    labels: Any = None,
     timeout_s: float | None = None,
-    **rare: Any,
+    **unknown: Any,
 ) -> Transaction:
     if tx_id is None:
         tx_id = client._driver.make_id()
-    if type(legs) in (list, tuple) and type(tx_id) is type(memo) is type(reference) is str and not rare:
-        write = FastTransaction(tx_id, tuple(legs), memo, reference)
+    if (
+        type(legs) in (list, tuple)
+        and type(tx_id) is type(memo) is type(reference) is str
+        and not unknown
+        and _has_fast_path(client)
+    ):
+        write = FastTransaction(
+            tx_id, tuple(legs), memo, reference, day("value_date", value_date), packed_labels(labels)
+        )
         if (done := _try_fast_path(client, write, timeout_s)) is not None:
             return done
-    return _general_submit(client, legs, tx_id=tx_id, memo=memo, reference=reference, timeout_s=timeout_s, **rare)
+    return _general_submit(
+        client, legs, tx_id=tx_id, memo=memo, reference=reference, value_date=value_date, labels=labels,
+        timeout_s=timeout_s, **unknown,
+    )  # fmt: skip
+
+
+def _has_fast_path(client: Client) -> bool:
+    """The fast path encodes the write to bytes at once. That suits only a `SyncDriver` with a remote node.
+
+    Other drivers need the write's fields, and a node in this process takes the write as an object.
+    """
+    return type(client._driver) is SyncDriver and client._options.local_node is None
 
 
 def _try_fast_path[Done: (Transfer, Transaction)](
     client: Client, write: _FastWrite[Done], timeout_s: float | None
 ) -> Done | None:
     """Send the write, and return its result or raise its error. None means that nothing was sent."""
-    driver, options = client._driver, client._options
-    # The fast path encodes the write to bytes at once. That suits only a `SyncDriver` with a remote node: other drivers
-    # need the write's fields, and a node in this process takes the write as an object.
-    if type(driver) is not SyncDriver or options.local_node is not None:
-        return None
+    driver, options = cast("SyncDriver", client._driver), client._options
     call = write.call()
     if call is None:
         return None

@@ -261,7 +261,7 @@ class Change:
 class TransferRequest:
     """One transfer for `transfer_many`. Without a `tx_id` the client makes one, and keeps it over every retry.
 
-    `value_date` and `labels` work as in `transfer`. A batch that uses them is slower.
+    `value_date` and `labels` work as in `transfer`.
     """
 
     source: str = attrs.field(converter=takes_text)

@@ -21,7 +21,7 @@ See docs/reference/rules.md for K3 and K63.
 
 from collections.abc import Mapping, Sequence
 from enum import Enum
-from itertools import compress
+from itertools import chain, compress
 from typing import Any, Final
 
 import attrs
@@ -165,6 +165,8 @@ FIXED: Final = OPTIONAL[:3]
 NUMBERED: Final[Mapping[int, Column]] = {column.number: column for column in STORED.values() if column not in FIXED}
 
 BY_NAME: Final[Mapping[str, Column]] = {column.name: column for column in OPTIONAL}
+# The values of a whole transaction. Each of its legs inherits them, and may have its own but for the labels.
+NOTES: Final = ("memo", "reference", "value_date", "labels")
 SEARCHED: Final = tuple(column.name for column in OPTIONAL if column.searched)
 
 Values = Mapping[str, Any]  # the optional values of one row, by name; no text is empty
@@ -181,8 +183,13 @@ def to_columns(rows: Sequence[Values]) -> ValueColumns:
     """Return the columns in which at least one of these rows has a value."""
     if not any(rows):
         return NO_VALUES
-    empties = {column.name: column.empty for column in OPTIONAL if any(column.name in row for row in rows)}
+    empties = {name: STORED[name].empty for name in dict.fromkeys(chain(*rows))}
     return {name: [row.get(name, empty) for row in rows] for name, empty in empties.items()}
+
+
+def row_of(columns: ValueColumns, row: int) -> Values:
+    """Return the values that one row has in these columns."""
+    return {name: column[row] for name, column in columns.items() if column[row]}
 
 
 def by_row(columns: ValueColumns) -> dict[str, dict[int, Any]]:

@@ -26,7 +26,7 @@ from bankd.pb import bank_pb2 as bankd_dot_pb_dot_bank__pb2
 from bankd.pb import ledger_pb2 as bankd_dot_pb_dot_ledger__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x14\x62\x61nkd/pb/entry.proto\x12\x0e\x62\x61nkd.entry.v1\x1a\x13\x62\x61nkd/pb/bank.proto\x1a\x15\x62\x61nkd/pb/ledger.proto\"[\n\x0c\x43ommandBatch\x12\x0f\n\x07version\x18\x01 \x01(\r\x12\x0f\n\x07time_ns\x18\x02 \x01(\x06\x12)\n\x08\x63ommands\x18\x03 \x03(\x0b\x32\x17.bankd.entry.v1.Command\"\xa0\x02\n\x07\x43ommand\x12\x37\n\x0e\x63reate_account\x18\x01 \x01(\x0b\x32\x1d.bank.v1.CreateAccountRequestH\x00\x12,\n\x08transfer\x18\x02 \x01(\x0b\x32\x18.bank.v1.TransferRequestH\x00\x12;\n\x10submit_transfers\x18\x03 \x01(\x0b\x32\x1f.bank.v1.SubmitTransfersRequestH\x00\x12\x41\n\x13submit_transactions\x18\x04 \x01(\x0b\x32\".bank.v1.SubmitTransactionsRequestH\x00\x12&\n\x06origin\x18\x0f \x01(\x0b\x32\x16.bankd.entry.v1.OriginB\x06\n\x04kind\"*\n\x06Origin\x12\x0e\n\x06\x63\x61ller\x18\x01 \x01(\t\x12\x10\n\x08unforced\x18\x02 \x03(\t\"A\n\x0bSealedBatch\x12\x0f\n\x07version\x18\x01 \x01(\r\x12\x0f\n\x07time_ns\x18\x02 \x01(\x06\x12\x10\n\x08\x63ommands\x18\x03 \x03(\x0c\"%\n\rSealedRequest\x12\x14\n\x0ctransactions\x18\x01 \x03(\x0c\"I\n\x0eSealedResponse\x12\x10\n\x08outcomes\x18\x01 \x03(\x0c\x12%\n\ncurrencies\x18\x02 \x03(\x0b\x32\x11.bank.v1.Currency\"i\n\nSealedLegs\x12=\n\x0ctransactions\x18\x01 \x01(\x0b\x32\'.bankd.entry.v1.SealedLegs.Transactions\x1a\x1c\n\x0cTransactions\x12\x0c\n\x04legs\x18\x02 \x03(\x0c\"\xfe\x03\n\rMergedRequest\x12@\n\x0ctransactions\x18\x01 \x01(\x0b\x32*.bankd.entry.v1.MergedRequest.Transactions\x1aQ\n\x0cTransactions\x12\x0e\n\x06tx_ids\x18\x01 \x03(\t\x12\x31\n\x04legs\x18\x02 \x01(\x0b\x32#.bankd.entry.v1.MergedRequest.Kinds\x1a\x8d\x02\n\x05Kinds\x12\x34\n\x08transfer\x18\x01 \x01(\x0b\x32\".bankd.entry.v1.MergedRequest.Legs\x12\x30\n\x04hold\x18\x06 \x01(\x0b\x32\".bankd.entry.v1.MergedRequest.Legs\x12\x33\n\x07\x63\x61pture\x18\x07 \x01(\x0b\x32\".bankd.entry.v1.MergedRequest.Legs\x12\x33\n\x07release\x18\x08 \x01(\x0b\x32\".bankd.entry.v1.MergedRequest.Legs\x12\x32\n\x06\x65xtend\x18\n \x01(\x0b\x32\".bankd.entry.v1.MergedRequest.Legs\x1aH\n\x04Legs\x12\x0f\n\x07sources\x18\x01 \x03(\t\x12\x0f\n\x07targets\x18\x02 \x03(\t\x12\x0f\n\x07\x61mounts\x18\x03 \x03(\x03\x12\r\n\x05holds\x18\t \x03(\t\"\xcb\x01\n\rConfiguration\x12&\n\x06voters\x18\x01 \x03(\x0b\x32\x16.bankd.entry.v1.Member\x12/\n\x0fvoters_outgoing\x18\x02 \x03(\x0b\x32\x16.bankd.entry.v1.Member\x12(\n\x08learners\x18\x03 \x03(\x0b\x32\x16.bankd.entry.v1.Member\x12&\n\x06\x66ormer\x18\x04 \x03(\x0b\x32\x16.bankd.entry.v1.Member\x12\x0f\n\x07version\x18\x05 \x01(\r\"?\n\x06Member\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x13\n\x0bincarnation\x18\x03 \x01(\x06\"\x8b\x01\n\x04Meta\x12\x16\n\x0e\x66ormat_version\x18\x01 \x01(\r\x12\x0f\n\x07\x63luster\x18\x02 \x01(\t\x12\x12\n\ncluster_id\x18\x03 \x01(\x06\x12\x0f\n\x07node_id\x18\x04 \x01(\t\x12\x13\n\x0bincarnation\x18\x05 \x01(\x06\x12\x0e\n\x06origin\x18\x06 \x01(\x0c\x12\x10\n\x08id_given\x18\x07 \x01(\x08\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x14\x62\x61nkd/pb/entry.proto\x12\x0e\x62\x61nkd.entry.v1\x1a\x13\x62\x61nkd/pb/bank.proto\x1a\x15\x62\x61nkd/pb/ledger.proto\"[\n\x0c\x43ommandBatch\x12\x0f\n\x07version\x18\x01 \x01(\r\x12\x0f\n\x07time_ns\x18\x02 \x01(\x06\x12)\n\x08\x63ommands\x18\x03 \x03(\x0b\x32\x17.bankd.entry.v1.Command\"\xa0\x02\n\x07\x43ommand\x12\x37\n\x0e\x63reate_account\x18\x01 \x01(\x0b\x32\x1d.bank.v1.CreateAccountRequestH\x00\x12,\n\x08transfer\x18\x02 \x01(\x0b\x32\x18.bank.v1.TransferRequestH\x00\x12;\n\x10submit_transfers\x18\x03 \x01(\x0b\x32\x1f.bank.v1.SubmitTransfersRequestH\x00\x12\x41\n\x13submit_transactions\x18\x04 \x01(\x0b\x32\".bank.v1.SubmitTransactionsRequestH\x00\x12&\n\x06origin\x18\x0f \x01(\x0b\x32\x16.bankd.entry.v1.OriginB\x06\n\x04kind\"*\n\x06Origin\x12\x0e\n\x06\x63\x61ller\x18\x01 \x01(\t\x12\x10\n\x08unforced\x18\x02 \x03(\t\"A\n\x0bSealedBatch\x12\x0f\n\x07version\x18\x01 \x01(\r\x12\x0f\n\x07time_ns\x18\x02 \x01(\x06\x12\x10\n\x08\x63ommands\x18\x03 \x03(\x0c\"%\n\rSealedRequest\x12\x14\n\x0ctransactions\x18\x01 \x03(\x0c\"I\n\x0eSealedResponse\x12\x10\n\x08outcomes\x18\x01 \x03(\x0c\x12%\n\ncurrencies\x18\x02 \x03(\x0b\x32\x11.bank.v1.Currency\"i\n\nSealedLegs\x12=\n\x0ctransactions\x18\x01 \x01(\x0b\x32\'.bankd.entry.v1.SealedLegs.Transactions\x1a\x1c\n\x0cTransactions\x12\x0c\n\x04legs\x18\x02 \x03(\x0c\"\x92\x05\n\rMergedRequest\x12@\n\x0ctransactions\x18\x01 \x01(\x0b\x32*.bankd.entry.v1.MergedRequest.Transactions\x1a\xbc\x01\n\x0cTransactions\x12\x0e\n\x06tx_ids\x18\x01 \x03(\t\x12\x31\n\x04legs\x18\x02 \x01(\x0b\x32#.bankd.entry.v1.MergedRequest.Kinds\x12\x0c\n\x04memo\x18\x03 \x03(\t\x12\x11\n\treference\x18\x04 \x03(\t\x12\x12\n\nvalue_date\x18\x05 \x03(\t\x12\x34\n\x06labels\x18\x06 \x01(\x0b\x32$.bankd.entry.v1.MergedRequest.Labels\x1a&\n\x06Labels\x12\x0c\n\x04keys\x18\x01 \x03(\t\x12\x0e\n\x06values\x18\x02 \x03(\t\x1a\x8d\x02\n\x05Kinds\x12\x34\n\x08transfer\x18\x01 \x01(\x0b\x32\".bankd.entry.v1.MergedRequest.Legs\x12\x30\n\x04hold\x18\x06 \x01(\x0b\x32\".bankd.entry.v1.MergedRequest.Legs\x12\x33\n\x07\x63\x61pture\x18\x07 \x01(\x0b\x32\".bankd.entry.v1.MergedRequest.Legs\x12\x33\n\x07release\x18\x08 \x01(\x0b\x32\".bankd.entry.v1.MergedRequest.Legs\x12\x32\n\x06\x65xtend\x18\n \x01(\x0b\x32\".bankd.entry.v1.MergedRequest.Legs\x1aH\n\x04Legs\x12\x0f\n\x07sources\x18\x01 \x03(\t\x12\x0f\n\x07targets\x18\x02 \x03(\t\x12\x0f\n\x07\x61mounts\x18\x03 \x03(\x03\x12\r\n\x05holds\x18\t \x03(\t\"\xcb\x01\n\rConfiguration\x12&\n\x06voters\x18\x01 \x03(\x0b\x32\x16.bankd.entry.v1.Member\x12/\n\x0fvoters_outgoing\x18\x02 \x03(\x0b\x32\x16.bankd.entry.v1.Member\x12(\n\x08learners\x18\x03 \x03(\x0b\x32\x16.bankd.entry.v1.Member\x12&\n\x06\x66ormer\x18\x04 \x03(\x0b\x32\x16.bankd.entry.v1.Member\x12\x0f\n\x07version\x18\x05 \x01(\r\"?\n\x06Member\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x13\n\x0bincarnation\x18\x03 \x01(\x06\"\x8b\x01\n\x04Meta\x12\x16\n\x0e\x66ormat_version\x18\x01 \x01(\r\x12\x0f\n\x07\x63luster\x18\x02 \x01(\t\x12\x12\n\ncluster_id\x18\x03 \x01(\x06\x12\x0f\n\x07node_id\x18\x04 \x01(\t\x12\x13\n\x0bincarnation\x18\x05 \x01(\x06\x12\x0e\n\x06origin\x18\x06 \x01(\x0c\x12\x10\n\x08id_given\x18\x07 \x01(\x08\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -50,17 +50,19 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_SEALEDLEGS_TRANSACTIONS']._serialized_start=770
   _globals['_SEALEDLEGS_TRANSACTIONS']._serialized_end=798
   _globals['_MERGEDREQUEST']._serialized_start=801
-  _globals['_MERGEDREQUEST']._serialized_end=1311
-  _globals['_MERGEDREQUEST_TRANSACTIONS']._serialized_start=884
-  _globals['_MERGEDREQUEST_TRANSACTIONS']._serialized_end=965
-  _globals['_MERGEDREQUEST_KINDS']._serialized_start=968
-  _globals['_MERGEDREQUEST_KINDS']._serialized_end=1237
-  _globals['_MERGEDREQUEST_LEGS']._serialized_start=1239
-  _globals['_MERGEDREQUEST_LEGS']._serialized_end=1311
-  _globals['_CONFIGURATION']._serialized_start=1314
-  _globals['_CONFIGURATION']._serialized_end=1517
-  _globals['_MEMBER']._serialized_start=1519
-  _globals['_MEMBER']._serialized_end=1582
-  _globals['_META']._serialized_start=1585
-  _globals['_META']._serialized_end=1724
+  _globals['_MERGEDREQUEST']._serialized_end=1459
+  _globals['_MERGEDREQUEST_TRANSACTIONS']._serialized_start=885
+  _globals['_MERGEDREQUEST_TRANSACTIONS']._serialized_end=1073
+  _globals['_MERGEDREQUEST_LABELS']._serialized_start=1075
+  _globals['_MERGEDREQUEST_LABELS']._serialized_end=1113
+  _globals['_MERGEDREQUEST_KINDS']._serialized_start=1116
+  _globals['_MERGEDREQUEST_KINDS']._serialized_end=1385
+  _globals['_MERGEDREQUEST_LEGS']._serialized_start=1387
+  _globals['_MERGEDREQUEST_LEGS']._serialized_end=1459
+  _globals['_CONFIGURATION']._serialized_start=1462
+  _globals['_CONFIGURATION']._serialized_end=1665
+  _globals['_MEMBER']._serialized_start=1667
+  _globals['_MEMBER']._serialized_end=1730
+  _globals['_META']._serialized_start=1733
+  _globals['_META']._serialized_end=1872
 # @@protoc_insertion_point(module_scope)

@@ -78,12 +78,27 @@ class SealedLegs(_message.Message):
 class MergedRequest(_message.Message):
     __slots__ = ("transactions",)
     class Transactions(_message.Message):
-        __slots__ = ("tx_ids", "legs")
+        __slots__ = ("tx_ids", "legs", "memo", "reference", "value_date", "labels")
         TX_IDS_FIELD_NUMBER: _ClassVar[int]
         LEGS_FIELD_NUMBER: _ClassVar[int]
+        MEMO_FIELD_NUMBER: _ClassVar[int]
+        REFERENCE_FIELD_NUMBER: _ClassVar[int]
+        VALUE_DATE_FIELD_NUMBER: _ClassVar[int]
+        LABELS_FIELD_NUMBER: _ClassVar[int]
         tx_ids: _containers.RepeatedScalarFieldContainer[str]
         legs: MergedRequest.Kinds
-        def __init__(self, tx_ids: _Optional[_Iterable[str]] = ..., legs: _Optional[_Union[MergedRequest.Kinds, _Mapping]] = ...) -> None: ...
+        memo: _containers.RepeatedScalarFieldContainer[str]
+        reference: _containers.RepeatedScalarFieldContainer[str]
+        value_date: _containers.RepeatedScalarFieldContainer[str]
+        labels: MergedRequest.Labels
+        def __init__(self, tx_ids: _Optional[_Iterable[str]] = ..., legs: _Optional[_Union[MergedRequest.Kinds, _Mapping]] = ..., memo: _Optional[_Iterable[str]] = ..., reference: _Optional[_Iterable[str]] = ..., value_date: _Optional[_Iterable[str]] = ..., labels: _Optional[_Union[MergedRequest.Labels, _Mapping]] = ...) -> None: ...
+    class Labels(_message.Message):
+        __slots__ = ("keys", "values")
+        KEYS_FIELD_NUMBER: _ClassVar[int]
+        VALUES_FIELD_NUMBER: _ClassVar[int]
+        keys: _containers.RepeatedScalarFieldContainer[str]
+        values: _containers.RepeatedScalarFieldContainer[str]
+        def __init__(self, keys: _Optional[_Iterable[str]] = ..., values: _Optional[_Iterable[str]] = ...) -> None: ...
     class Kinds(_message.Message):
         __slots__ = ("transfer", "hold", "capture", "release", "extend")
         TRANSFER_FIELD_NUMBER: _ClassVar[int]

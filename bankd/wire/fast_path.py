@@ -15,13 +15,16 @@ which is the `+ 2` in several places.
 
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
-from typing import Final
+from itertools import islice
+from operator import add
+from typing import Any, Final
 
 from google.protobuf.message import DecodeError
 
-from bankd.core.columns import BY_NAME, NO_VALUES, Values
-from bankd.core.ledger.commands import Leg
-from bankd.core.ledger.validation import SYSTEM_PREFIX, values_well_formed
+from bankd.core.columns import BY_NAME, NO_VALUES, NOTES, Values
+from bankd.core.labels import KEY_END, PAIR_END
+from bankd.core.ledger.commands import Leg, TransactionColumns
+from bankd.core.ledger.validation import SYSTEM_PREFIX, validate_written, values_well_formed
 from bankd.pb import ledger_pb2
 from bankd.pb.bank_pb2 import COMMITTED_OK, AccountId, GetBalanceRequest, GetBalanceResponse, ReadOptions
 from bankd.pb.ledger_pb2 import (
@@ -30,9 +33,17 @@ from bankd.pb.ledger_pb2 import (
     SubmitTransfersResponse,
     TransactionOutcome,
 )
-from bankd.types import BALANCE_MAX, ID_BYTES_MAX, MEMO_BYTES_MAX, REFERENCE_BYTES_MAX, LegKind, TransferStatus
+from bankd.types import (
+    BALANCE_MAX,
+    ID_BYTES_MAX,
+    LABELS_BYTES_MAX,
+    MEMO_BYTES_MAX,
+    REFERENCE_BYTES_MAX,
+    LegKind,
+    TransferStatus,
+)
 from bankd.wire.protobuf import bytes_field, bytes_tag, fixed64_tag, varint, varint_tag
-from bankd.wire.transactions import WriteResponse
+from bankd.wire.transactions import WriteResponse, encode_leg
 
 Committed = tuple[int, int, Mapping[str, int]]  # an entry's index and time, and the exponents of the named currencies
 
@@ -40,8 +51,8 @@ Committed = tuple[int, int, Mapping[str, int]]  # an entry's index and time, and
 SHORT_BYTES_MAX: Final = 123
 TRANSFER_TEXTS: Final = ("memo", "reference", "reverses", "currency")  # the columns that `encode_fast_transfer` knows
 _LEGS_MAX: Final = 16
-# `_LENGTHS[n]` is the length n, encoded in advance.
-_LENGTHS: Final = [varint(size) for size in range(max(MEMO_BYTES_MAX, REFERENCE_BYTES_MAX) + 1)]
+# `_LENGTHS[n]` is the length n, encoded in advance. The longest field is one label, with two tags and two lengths.
+_LENGTHS: Final = [varint(size) for size in range(LABELS_BYTES_MAX + 7)]
 _CURRENCIES_BYTES_MAX: Final = 128  # a longer tail of a response is not cached, because it may have megabytes
 _VARINT_BYTES_MAX: Final = 9  # 63 bits: a longer one is a negative number, or too large for an index
 
@@ -75,7 +86,7 @@ _READ_INDEX: Final = varint_tag(GetBalanceResponse.INDEX_FIELD_NUMBER)
 _AVAILABLE: Final = varint_tag(GetBalanceResponse.AVAILABLE_FIELD_NUMBER)
 
 _TRANSACTIONS: Final = bytes_tag(ledger_pb2.SubmitTransactionsRequest.TRANSACTIONS_FIELD_NUMBER)
-_TRANSACTION_TEMPLATE: Final = b"%b%%c%%b%%b" % bytes_tag(ledger_pb2.Transaction.TX_ID_FIELD_NUMBER)
+_TX_ID: Final = bytes_tag(ledger_pb2.Transaction.TX_ID_FIELD_NUMBER)
 # Transfer and hold legs use the same numbers for the fields that they share with a capture.
 _LEG_MESSAGE: Final = ledger_pb2.CaptureLeg
 _SOURCE, _TARGET = bytes_tag(_LEG_MESSAGE.SOURCE_FIELD_NUMBER), bytes_tag(_LEG_MESSAGE.TARGET_FIELD_NUMBER)
@@ -85,10 +96,10 @@ _CURRENCY: Final = bytes_tag(_LEG_MESSAGE.CURRENCY_FIELD_NUMBER)
 _HOLD: Final = bytes_tag(_LEG_MESSAGE.HOLD_FIELD_NUMBER)
 _REST: Final = _LEG_MESSAGE(rest=True).SerializeToString()  # the flag that captures all that is left of a hold
 _LEGS: Final = bytes_tag(ledger_pb2.Transaction.LEGS_FIELD_NUMBER)
-_TEXT_TAGS: Final = {
-    name: bytes_tag(ledger_pb2.Transaction.DESCRIPTOR.fields_by_name[name].number)
-    for name in ("memo", "reference", "value_date")
-}
+_USUAL_VALUES: Final = frozenset({"currency", "hold", "rest"})
+_NOTE_TAGS: Final = {name: bytes_tag(ledger_pb2.Transaction.DESCRIPTOR.fields_by_name[name].number) for name in NOTES}
+_KEY, _VALUE = bytes_tag(1), bytes_tag(2)  # in an entry of any map
+_KEY_END, _PAIR_END = KEY_END.encode(), PAIR_END.encode()
 _OUTCOME: Final = bytes_tag(SubmitTransactionsResponse.OUTCOMES_FIELD_NUMBER)
 _OK_OUTCOME: Final = TransactionOutcome(status=COMMITTED_OK).SerializeToString()
 _OK_AT_INDEX: Final = _OK_OUTCOME + varint_tag(TransactionOutcome.INDEX_FIELD_NUMBER)
@@ -141,7 +152,9 @@ def encode_fast_transfer(
     return None if field is None else body + field
 
 
-def encode_fast_transaction(tx_id: str, legs: Sequence[Leg], memo: str, reference: str) -> bytes | None:
+def encode_fast_transaction(
+    tx_id: str, legs: Sequence[Leg], memo: str, reference: str, value_date: str = "", labels: str = ""
+) -> bytes | None:
     """Return the request for a few transfers that name at most a currency, or None unless it is certainly valid."""
     if not (tx_id and 0 < len(legs) <= _LEGS_MAX and f"{tx_id}{memo}{reference}".isprintable()):
         return None
@@ -154,10 +167,15 @@ def encode_fast_transaction(tx_id: str, legs: Sequence[Leg], memo: str, referenc
             return None
         fields += field
     if raw_memo:
-        fields += _TEXT_TAGS["memo"] + _LENGTHS[len(raw_memo)] + raw_memo
+        fields += _NOTE_TAGS["memo"] + _LENGTHS[len(raw_memo)] + raw_memo
     if raw_reference:
-        fields += _TEXT_TAGS["reference"] + _LENGTHS[len(raw_reference)] + raw_reference
-    return bytes_field(_TRANSACTIONS, _TRANSACTION_TEMPLATE % (len(raw_id), raw_id, fields))
+        fields += _NOTE_TAGS["reference"] + _LENGTHS[len(raw_reference)] + raw_reference
+    for name, text in (("value_date", value_date), ("labels", labels)):
+        if text:
+            if validate_written(name, text) is not None:
+                return None
+            fields += _note_field(name, text)
+    return _transaction_field(tx_id, fields)
 
 
 def _transfer_leg(leg: Leg) -> bytes | None:
@@ -251,28 +269,57 @@ def _exponents(response: WriteResponse, rest: bytes) -> Mapping[str, int] | None
 
 
 def encode_checked_transaction(tx_id: str, legs: Sequence[Leg], notes: Values = NO_VALUES) -> bytes:
-    """Return the request for one transaction that `leg_validation.fits_fast_path` has accepted.
-
-    `notes` has the transaction's memo, reference and value date, if they are set.
-    """
-    encoded = b""
+    """Return the request for one valid transaction."""
+    fields = b""
     for leg in legs:
-        source, target = leg.source.encode(), leg.target.encode()
-        leg_fields = _ACCOUNTS_TEMPLATE % (len(source), source, len(target), target)
-        if leg.amount:
-            leg_fields += _AMOUNT + varint(leg.amount)
-        if values := leg.values:
-            leg_fields += bytes_field(_CURRENCY, values["currency"].encode()) if "currency" in values else b""
-            leg_fields += bytes_field(_HOLD, values["hold"].encode()) if "hold" in values else b""
-            leg_fields += _REST if "rest" in values else b""
-        if (size := len(leg_fields)) <= SHORT_BYTES_MAX:
-            encoded += b"%b%c%b%c%b" % (_LEGS, size + 2, _KIND_TAGS[leg.kind], size, leg_fields)
-        else:
-            encoded += bytes_field(_LEGS, bytes_field(_KIND_TAGS[leg.kind], leg_fields))
-    for name, tag in _TEXT_TAGS.items():
-        if name in notes:
-            encoded += bytes_field(tag, notes[name].encode())
-    return bytes_field(_TRANSACTIONS, _TRANSACTION_TEMPLATE % (len(tx_id), tx_id.encode(), encoded))
+        fields += _leg_field(leg.kind, leg.source, leg.target, leg.amount, leg.values)
+    for name, text in notes.items():
+        fields += _note_field(name, text)
+    return _transaction_field(tx_id, fields)
+
+
+def encode_checked_columns(sent: TransactionColumns) -> bytes:
+    """Return the request for valid transactions, which is `encode_checked_transaction` of each."""
+    legs = map(_leg_field, sent.kinds, sent.sources, sent.targets, sent.amounts, sent.values, strict=True)
+    fields = legs if sent.has_single_legs else (b"".join(islice(legs, count)) for count in sent.leg_counts)
+    for name, column in sent.notes.items():
+        encoded = {text: _note_field(name, text) if text else b"" for text in set(column)}
+        fields = map(add, fields, map(encoded.__getitem__, column), strict=True)
+    return b"".join(map(_transaction_field, sent.tx_ids, fields, strict=True))
+
+
+def _transaction_field(tx_id: str, fields: bytes) -> bytes:
+    raw_id = tx_id.encode()
+    fields = b"".join((_TX_ID, _LENGTHS[len(raw_id)], raw_id, fields))
+    return _TRANSACTIONS + varint(len(fields)) + fields
+
+
+def _leg_field(kind: LegKind, source: Any, target: Any, amount: int, values: Values) -> bytes:
+    """Encode a valid leg. protobuf does that unless the leg has one of the usual forms."""
+    if kind not in _KIND_TAGS or (values and not _USUAL_VALUES.issuperset(values)):
+        return encode_leg(Leg(kind, source, target, amount, values))
+    payer, payee = source.encode(), target.encode()
+    tail = _AMOUNT + varint(amount) if amount else b""
+    if values:
+        tail += bytes_field(_CURRENCY, values["currency"].encode()) if "currency" in values else b""
+        tail += bytes_field(_HOLD, values["hold"].encode()) if "hold" in values else b""
+        tail += _REST if "rest" in values else b""
+    fields = b"".join((_SOURCE, _LENGTHS[len(payer)], payer, _TARGET, _LENGTHS[len(payee)], payee, tail))
+    length = _LENGTHS[len(fields)]
+    return b"".join((_LEGS, _LENGTHS[1 + len(length) + len(fields)], _KIND_TAGS[kind], length, fields))
+
+
+def _note_field(name: str, text: str) -> bytes:
+    """Encode the valid memo, reference, value date or labels of a transaction."""
+    tag, raw = _NOTE_TAGS[name], text.encode()
+    if name != "labels":
+        return tag + _LENGTHS[len(raw)] + raw
+    fields = b""
+    for pair in raw.split(_PAIR_END):
+        key, _, value = pair.partition(_KEY_END)
+        entry = b"".join((_KEY, _LENGTHS[len(key)], key, _VALUE, _LENGTHS[len(value)], value))
+        fields += tag + _LENGTHS[len(entry)] + entry
+    return fields
 
 
 def encode_latest_balance(account: str) -> bytes:

@@ -1,6 +1,7 @@
 """A call that is handed to the node as an object: it equals what the log decodes to, and keeps its deadline."""
 
 from collections import Counter
+from datetime import timedelta
 from enum import StrEnum
 from itertools import product
 from math import inf
@@ -44,7 +45,12 @@ PAIRS = mostly(
 AMOUNTS = mostly([1, 7, 300], [0, -1, 2**63 - 1, 2**63])
 CURRENCIES = mostly(["", "", "JPY"], ["USD", "jpy", "\n"])
 TEXTS = mostly(["", "Tea"], ['"é€😀\\', "\0", "x" * 300, "\ud800", Name.ANN])
-KINDS = ["transfer", "transfer", "hold", "capture", "rest"]
+KINDS = mostly(["transfer", "transfer", "hold", "capture", "rest"], ["extend", "release"] * 3)
+OPTIONS = {
+    "transfer": [{}, {}, {"up_to": True}, {"force": True}, {"at_most": 0}, {"reverses": "t1"}, {"memo": "own"}],
+    "hold": [{}, {"expires_in": timedelta(hours=1)}, {"expires_in": timedelta(days=7)}, {"expires_in": legs.NEVER}],
+}
+LABELS = mostly([None, None, {"order": "7", "a": Name.ANN}], [{"k": ""}, {"k": "\x1f"}])
 OPENING = [
     legs.currency("JPY", exponent=0),
     legs.open("ann", floor=NO_FLOOR),
@@ -57,19 +63,22 @@ OPENING = [
 def draw_leg(choice):
     kind, pair, amount, currency = map(choice, (KINDS, PAIRS, AMOUNTS, CURRENCIES))
     if kind in ("transfer", "hold"):
-        return getattr(legs, kind)(*pair, amount, currency=currency)
+        return getattr(legs, kind)(*pair, amount, currency=currency, **choice(OPTIONS[kind]))
+    if kind in ("extend", "release"):
+        return getattr(legs, kind)("held", amount, source=pair[0], target=pair[1], currency=currency)
     return legs.capture("held", None if kind == "rest" else amount, source=pair[0], target=pair[1], currency=currency)
 
 
 def draw_call(choice):
     """Return the call of a single write, or None if the client would not make one."""
     tx_id, memo, reference = map(choice, (IDS, TEXTS, TEXTS))
+    notes = choice([None, None, "2026-01-02"]), choice(LABELS)
     if choice([True, False]):
         texts = {"currency": choice(CURRENCIES), "reverses": choice(["", "", "t1"]), "reference": reference}
-        return transfer_row(*choice(PAIRS), choice(AMOUNTS), tx_id, memo=memo, **texts).single_call()
+        return transfer_row(*choice(PAIRS), choice(AMOUNTS), tx_id, *notes, memo=memo, **texts).single_call()
     try:
         parts = [draw_leg(choice) for _ in range(choice([1, 1, 2, 3]))]
-        return transaction_row(parts, tx_id, memo, reference, choice([None, "2026-01-02"]), None).single_call()
+        return transaction_row(parts, tx_id, memo, reference, *notes).single_call()
     except InvalidArgument, ValueError:
         return None
 
@@ -113,7 +122,9 @@ def test_object_equals_what_the_log_decodes_to(seeds):
     assert len(endings) >= 6
 
 
-@pytest.mark.parametrize("change", [{"source": Name.ANN}, {"amount": True}, {"kind": "transfer"}])
+@pytest.mark.parametrize(
+    "change", [{"source": Name.ANN}, {"amount": True}, {"kind": "transfer"}, {"values": {"force": 1}}]
+)
 def test_leg_with_another_type_than_decoding_gives_travels_as_bytes(change):
     plain = legs.transfer("ann", "bob", 1)
     rows = [transaction_row([leg], "t", "", "", None, None) for leg in (plain, attrs.evolve(plain, **change))]

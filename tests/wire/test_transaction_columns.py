@@ -66,6 +66,21 @@ def test_columns_have_the_transactions_that_the_messages_have(version):
     assert 10 < merged < 480
 
 
+LABEL_TEXTS = st.sampled_from(["", "a", "b", "%s", "\x1e", "\x1f"])
+
+
+@pytest.mark.slow
+@given(st.lists(st.dictionaries(LABEL_TEXTS, LABEL_TEXTS, max_size=2), min_size=1, max_size=3), st.booleans())
+def test_labels_in_columns_stay_with_their_transactions_even_if_they_are_invalid(labels, have_same_keys):
+    if have_same_keys:
+        labels = [{key: one.get(key, "v") for key in labels[0]} for one in labels]
+    leg = {"transfer": {"source": "a", "target": "b", "amount": 1}}
+    request = pb.SubmitTransactionsRequest(
+        transactions=[{"tx_id": "t", "legs": [leg], "labels": one} for one in labels]
+    )
+    assert _merged_columns(request) == list(map(decode_transaction, request.transactions))
+
+
 @pytest.mark.slow
 @given(st.lists(st.randoms(use_true_random=True), min_size=2, max_size=3))
 def test_single_transactions_of_one_entry_are_read_and_judged_as_each_would_be_alone(randoms):

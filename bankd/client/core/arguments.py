@@ -53,6 +53,11 @@ def packed_labels(labels: object, *, may_remove: bool = False) -> str:
     """
     if labels is None:
         return ""
+    if type(labels) is dict:
+        try:
+            return pack_labels(labels)
+        except TypeError:  # A key or a value is no string, and may be a UUID.
+            pass
     if not isinstance(labels, Mapping):
         raise TypeError(f'labels must be a mapping such as {{"tier": "gold"}}, not {type(labels).__name__}')
     return pack_labels(
@@ -129,13 +134,16 @@ def _limit(given: object) -> Limit:
 
 def notes(memo: object, reference: object, value_date: object, labels: str = "") -> dict[str, Any]:
     """Return the values that describe a leg or a transaction, without the empty ones. Raises TypeError."""
-    values = {
-        "memo": text("memo", memo),
-        "reference": text("reference", reference),
-        "value_date": day("value_date", value_date),
-        "labels": labels,
-    }
-    return {name: value for name, value in values.items() if value}
+    values = {}
+    if memo := text("memo", memo):
+        values["memo"] = memo
+    if reference := text("reference", reference):
+        values["reference"] = reference
+    if value_date is not None and (value_date := day("value_date", value_date)):
+        values["value_date"] = value_date
+    if labels:
+        values["labels"] = labels
+    return values
 
 
 def row_kinds(kinds: Iterable[str]) -> tuple[LegKind, ...]:

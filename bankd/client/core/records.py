@@ -4,7 +4,7 @@ Results are frozen. For speed, `transfer_of` fills in a mutable subclass, and th
 (result_parts.py).
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import date
 from typing import Any, Final
 
@@ -18,7 +18,7 @@ from bankd.client.hold_results import Hold, new_hold
 from bankd.client.result_parts import NO_FIELDS, REFUSED_WRITE_MARKER, Fields, fast_constructor, unfrozen_subclass
 from bankd.client.results import Transfer
 from bankd.client.transaction_results import Transaction, new_transaction
-from bankd.core.columns import Values
+from bankd.core.columns import ValueColumns, Values
 from bankd.core.labels import unpack_labels
 from bankd.core.ledger.commands import AccountRecord, HoldRecord, TransferRecord, expiry_ns
 from bankd.core.velocity import unpack_limits, unpack_use
@@ -42,6 +42,23 @@ def labels_of(packed: str) -> Fields:
     return Fields(unpack_labels(packed)) if packed else NO_FIELDS
 
 
+def date_of(day: str) -> date | None:
+    return date.fromisoformat(day) if day else None
+
+
+# The notes that a result does not have as texts.
+_CONVERTED_NOTES: Final[Mapping[str, Callable[[str], Any]]] = {"value_date": date_of, "labels": labels_of}
+
+
+def columns_of_fields(columns: ValueColumns) -> ValueColumns:
+    """Return optional columns of a request with the values that results have. Equal values are converted once."""
+    fields = dict(columns)
+    for name in _CONVERTED_NOTES.keys() & columns:
+        converted = {value: _CONVERTED_NOTES[name](value) for value in set(columns[name])}
+        fields[name] = list(map(converted.__getitem__, columns[name]))
+    return fields
+
+
 def fields_of(values: Values) -> dict[str, Any]:
     """Return the values of a row or a leg as keyword arguments for `Transfer`.
 
@@ -56,6 +73,8 @@ def fields_of(values: Values) -> dict[str, Any]:
         for name, value in values.items():
             if name in _COPIED_COLUMNS:
                 fields[name] = value
+            elif name in _CONVERTED_NOTES:
+                fields[name] = _CONVERTED_NOTES[name](value)
             elif name in _FLAGS:
                 fields[name] = bool(value)
             elif name in _BOUNDS or name in ("exponent", "expires_in_ms"):
@@ -64,14 +83,10 @@ def fields_of(values: Values) -> dict[str, Any]:
                 settings[name] = bool(value)
             elif name == "kind":
                 fields[name] = LegKind(value)
-            elif name == "labels":
-                fields[name] = labels_of(value)
             elif name == "account_labels":
                 settings[name] = labels_of(value)
             elif name == "state":
                 settings[name] = AccountState(value)
-            elif name == "value_date":
-                fields[name] = date.fromisoformat(value)
             elif name == "last_day":
                 settings[name] = date.fromisoformat(value)
             elif name == "spend_until":

@@ -60,6 +60,8 @@ def flag(name: str, value: object) -> bool:
 
 def day(name: str, value: object) -> str:
     """Return a date as in "2026-11-30", or "" for None. A string is not validated here. Raises TypeError."""
+    if type(value) is date:
+        return value.isoformat()
     if value is None or isinstance(value, str):
         return text(name, value or "")
     if isinstance(value, datetime):

@@ -40,7 +40,7 @@ from typing import Any, Final, NamedTuple
 
 import attrs
 
-from bankd.core.columns import Values
+from bankd.core.columns import Values, by_row
 from bankd.core.ledger.commands import (
     Leg,
     SubmitTransactions,
@@ -52,6 +52,7 @@ from bankd.core.ledger.commands import (
     effective_amount,
     exceeded_limit,
     in_columns,
+    spread,
 )
 from bankd.core.ledger.recording import Recorder, differing_fields
 from bankd.core.ledger.reversals import Reversals
@@ -463,21 +464,19 @@ def _beyond(legs: Iterable[Values]) -> tuple[int, ...]:
 def _optional_columns(rows: NewRows) -> dict[str, dict[int, Any]]:
     """Return the values of the rows by column, as they are recorded."""
     optional: defaultdict[str, dict[int, Any]] = defaultdict(dict)
-    kinds = rows.kinds
-    values = rows.values
-    offset = 0
-    for count, caller in zip(rows.sent.row_counts, rows.callers, strict=True):
-        for leg in range(count):  # Row 0 is the header, or the only leg. Neither has a leg number.
-            if values[offset]:
-                for name, value in values[offset].items():
-                    optional[name][offset] = value
-            if kinds[offset] is not _TRANSFER:
-                optional["kind"][offset] = kinds[offset]
-            if leg:
-                optional["leg"][offset] = leg
-            if count > 1:
-                optional["legs"][offset] = count - 1  # all rows but the header
-            if caller:
-                optional["caller"][offset] = caller
-            offset += 1
+    for offset, values in compress(enumerate(rows.values), rows.values):
+        for name, value in values.items():
+            optional[name][offset] = value
+    sent, counts = rows.sent, rows.sent.row_counts
+    for name, inherited in by_row({name: spread(column, counts) for name, column in sent.notes.items()}).items():
+        # The value of a leg overrides that of its transaction. The rows of a column must ascend.
+        optional[name] = dict(sorted((inherited | optional[name]).items())) if name in optional else inherited
+    if rows.kinds.count(_TRANSFER) < len(rows.kinds):
+        optional["kind"] = {offset: kind for offset, kind in enumerate(rows.kinds) if kind is not _TRANSFER}
+    if not sent.has_single_legs:
+        # Row 0 is the header, or the only leg. Neither has a leg number. `legs` counts all rows but the header.
+        numbers = [number for count in counts for number in range(count)]
+        optional |= by_row({"leg": numbers, "legs": spread([count - 1 for count in counts], counts)})
+    if any(rows.callers):
+        optional |= by_row({"caller": spread(rows.callers, counts)})
     return dict(optional)

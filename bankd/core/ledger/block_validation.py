@@ -17,12 +17,12 @@ See docs/reference/rules.md for codes such as K7, and docs/reference/guarantees.
 """
 
 from collections.abc import Mapping, Sequence, Sized
-from functools import lru_cache, partial
+from functools import lru_cache
 from itertools import compress, islice, repeat
 from operator import eq, lt
 from typing import Final
 
-from bankd.core.columns import STORED, Kind
+from bankd.core.columns import STORED
 from bankd.core.days import FIRST_DAY, ended_everywhere_ns, is_day
 from bankd.core.ledger.commands import WITH_TWO_ACCOUNTS
 from bankd.core.ledger.digest import DIGEST_BYTES
@@ -40,7 +40,7 @@ from bankd.core.ledger.state.blocks import (
     Usage,
 )
 from bankd.core.ledger.state.transfers import NO_ACCOUNT, WITH_AVAILABLE, named_rows, places
-from bankd.core.ledger.validation import SYSTEM_PREFIX, ids_well_formed, many_labels_well_formed, values_well_formed
+from bankd.core.ledger.validation import SYSTEM_PREFIX, ids_well_formed, values_well_formed
 from bankd.core.velocity import are_limits, pack_limits, unpack_limits
 from bankd.types import (
     BALANCE_MAX,
@@ -171,7 +171,7 @@ def _verify_settings(settings: SettingsRows, rows: AccountRows, head: StateHead)
     _require_within([*settings.floors, *settings.ceilings], BALANCE_MIN, BALANCE_MAX, "a bound")
     _require_within(settings.updated_indexes, 0, head.applied_index, "the log index of an update")
     require(all(states) and values_well_formed(STORED["state"], states), "an unknown state")
-    require(many_labels_well_formed(labels), "malformed labels")
+    require(values_well_formed(STORED["account_labels"], labels), "malformed labels")
     # The default currency has the number 0, so `compress` selects the accounts in all other currencies.
     require(not any(compress(rows.initial_balances, currencies)), "an opening balance in another currency")  # K27
     closed = map(eq, states, repeat(AccountState.CLOSED))
@@ -228,8 +228,7 @@ def verify_transfers(rows: TransferRows, accounts: Accounts) -> None:
     for name, by_row in rows.optional.items():
         column, values = STORED[name], list(by_row.values())
         require(_ascends(list(by_row), 0, len(rows.ids) - 1), f"{column.noun}s out of order")
-        are_valid = many_labels_well_formed if column.kind is Kind.LABELS else partial(values_well_formed, column)
-        require("" not in values and are_valid(values), f"a malformed {column.noun}")
+        require("" not in values and values_well_formed(column, values), f"a malformed {column.noun}")
     require(not any(rows.ids[row] for row in expiries), "an expiry with an id")
     _verify_amounts(rows, kinds)
     _verify_rows_of_holds(rows, kinds)

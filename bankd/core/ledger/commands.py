@@ -8,15 +8,15 @@ Ids are idempotency keys, so a retry gets the first outcome again.
 See docs/reference/rules.md for codes such as K23, and docs/reference/guarantees.md for M9.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Sized
 from functools import cached_property
-from itertools import accumulate, chain, compress
+from itertools import accumulate, chain, compress, repeat
 from operator import attrgetter
 from typing import Any, Final, overload
 
 import attrs
 
-from bankd.core.columns import NO_VALUES, STORED, ValueColumns, Values
+from bankd.core.columns import NO_VALUES, STORED, ValueColumns, Values, row_of, to_columns
 from bankd.core.velocity import unpack_use
 from bankd.types import (
     BALANCE_MAX,
@@ -84,8 +84,7 @@ class SubmitTransfers:
         return not self.optional or {rows}.issuperset(map(len, self.optional.values()))
 
     def row(self, row: int) -> TransferFields:
-        values = {name: column[row] for name, column in self.optional.items() if column[row]}
-        return self.tx_ids[row], self.sources[row], self.targets[row], self.amounts[row], values
+        return self.tx_ids[row], self.sources[row], self.targets[row], self.amounts[row], row_of(self.optional, row)
 
     def slice(self, begin: int, end: int) -> "SubmitTransfers":
         return self._map(lambda column: column[begin:end])
@@ -108,12 +107,18 @@ def concatenate(batches: Sequence[SubmitTransfers]) -> SubmitTransfers:
     if len(batches) == 1:
         return batches[0]
     tx_ids, sources, targets, amounts = map(_join, zip(*map(_required_columns, batches), strict=True))
-    optional_names = {name: None for batch in batches if batch.optional for name in batch.optional}  # an ordered set
-    optional = {
-        name: _join([batch.optional.get(name) or [STORED[name].empty] * len(batch) for batch in batches])
-        for name in optional_names
-    }
+    optional = _join_optional([batch.optional for batch in batches], batches)
     return SubmitTransfers(tx_ids, sources, targets, amounts, optional)
+
+
+def _join_optional(parts: Sequence[ValueColumns], owners: Sequence[Sized]) -> ValueColumns:
+    """Join the optional columns of several batches, which are the `owners`."""
+    return {
+        name: _join(
+            [part.get(name) or [STORED[name].empty] * len(owner) for part, owner in zip(parts, owners, strict=True)]
+        )
+        for name in dict.fromkeys(chain(*parts))
+    }
 
 
 def _join(parts: Iterable[Sequence[Any]]) -> list[Any]:
@@ -165,7 +170,7 @@ _ID_ENDINGS: Final = row_ids(TxId(""), LEGS_MAX)  # "", "#1", "#2", ...
 
 @attrs.define(eq=False, repr=False, slots=False)
 class TransactionColumns(Sequence[Transaction]):
-    """Transactions in columns: three with a value for each transaction, and five with one for each leg.
+    """Transactions in columns: two and the notes have a value for each transaction, and five have one for each leg.
 
     The ledger reads the columns. For all other readers this is a sequence, which builds `Transaction` objects on
     demand.
@@ -173,12 +178,12 @@ class TransactionColumns(Sequence[Transaction]):
 
     tx_ids: Sequence[TxId]
     leg_counts: Sequence[int]
-    notes: Sequence[Values]  # `Transaction.values`
     kinds: Sequence[LegKind]
     sources: Sequence[AccountId]
     targets: Sequence[AccountId]
     amounts: Sequence[int]
     values: Sequence[Values]
+    notes: ValueColumns  # `Transaction.values`
     _objects: dict[int, Transaction] = attrs.field(factory=dict)  # the objects built so far, by position
     is_checked: bool = False  # `leg_validation` has found all of them valid, and need not look again
 
@@ -186,7 +191,13 @@ class TransactionColumns(Sequence[Transaction]):
     def join(parts: Sequence["TransactionColumns"]) -> "TransactionColumns":
         if len(parts) == 1:
             return parts[0]
-        return TransactionColumns(*map(_join, zip(*map(_all_columns, parts), strict=True)))  # type: ignore[arg-type]
+        columns = map(_join, zip(*map(_required_of_transactions, parts), strict=True))
+        return TransactionColumns(*columns, _join_optional([part.notes for part in parts], parts))  # type: ignore[arg-type, call-arg]
+
+    @property
+    def has_single_legs(self) -> bool:
+        """Whether each transaction has exactly one leg, and so one row."""
+        return self.leg_counts.count(1) == len(self.leg_counts)
 
     @cached_property
     def row_counts(self) -> list[int]:
@@ -196,6 +207,8 @@ class TransactionColumns(Sequence[Transaction]):
     @cached_property
     def row_ids(self) -> list[TxId]:
         """The ids of all rows of all transactions. Those of legs beyond LEGS_MAX, which are invalid, are left out."""
+        if self.has_single_legs:
+            return list(self.tx_ids)
         both = zip(self.tx_ids, self.row_counts, strict=True)
         return [tx_id + ending for tx_id, rows in both for ending in _ID_ENDINGS[:rows]]  # type: ignore[misc]
 
@@ -229,7 +242,7 @@ class TransactionColumns(Sequence[Transaction]):
                 self.values[span],
                 strict=False,
             )
-            self._objects[at] = Transaction(self.tx_ids[at], list(legs), self.notes[at])
+            self._objects[at] = Transaction(self.tx_ids[at], list(legs), row_of(self.notes, at))
         return self._objects[at]
 
     def __eq__(self, other: object) -> bool:
@@ -239,20 +252,37 @@ class TransactionColumns(Sequence[Transaction]):
         return repr(list(self))
 
 
-_leg_fields: Final = attrgetter("kind", "source", "target", "amount", "values")
-_all_columns: Final = attrgetter("tx_ids", "leg_counts", "notes", "kinds", "sources", "targets", "amounts", "values")
+_required_of_transactions: Final = attrgetter(
+    "tx_ids", "leg_counts", "kinds", "sources", "targets", "amounts", "values"
+)
 
 
 def in_columns(transactions: Sequence[Transaction]) -> TransactionColumns:
     if type(transactions) is TransactionColumns:
         return transactions
-    headers = [(transaction.tx_id, len(transaction.legs), transaction.values) for transaction in transactions]
-    legs = [_leg_fields(leg) for transaction in transactions for leg in transaction.legs]
-    # Transpose into 3 columns per transaction and 5 per leg. `zip` would return no columns for an empty list.
-    header_columns: Iterable[tuple[Any, ...]] = zip(*headers, strict=True) if headers else [()] * 3
-    leg_columns: Iterable[tuple[Any, ...]] = zip(*legs, strict=True) if legs else [()] * 5
-    columns = [*header_columns, *leg_columns]
-    return TransactionColumns(*columns, objects=dict(enumerate(transactions)))  # type: ignore[arg-type, misc]
+    tx_ids, notes = [one.tx_id for one in transactions], to_columns([one.values for one in transactions])
+    columns = with_legs(tx_ids, [one.legs for one in transactions], notes)
+    columns._objects.update(enumerate(transactions))
+    return columns
+
+
+def with_legs(tx_ids: Sequence[TxId], legs_of_each: Sequence[Sequence[Leg]], notes: ValueColumns) -> TransactionColumns:
+    legs = _join(legs_of_each)
+    return TransactionColumns(
+        tx_ids,
+        list(map(len, legs_of_each)),
+        [leg.kind for leg in legs],
+        [leg.source for leg in legs],
+        [leg.target for leg in legs],
+        [leg.amount for leg in legs],
+        [leg.values for leg in legs],
+        notes,
+    )
+
+
+def spread(column: Sequence[Any], counts: Sequence[int]) -> Sequence[Any]:
+    """Repeat the value of each transaction for its legs or rows. `counts` says how many it has."""
+    return column if counts.count(1) == len(counts) else _join(map(repeat, column, counts, strict=True))  # type: ignore[arg-type]
 
 
 @value_class

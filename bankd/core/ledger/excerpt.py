@@ -88,15 +88,13 @@ class Names:
             self.accounts.update(command.sources, command.targets)
             self.rows.update(command.tx_ids, filter(None, command.optional.get("reverses", ())))
         else:
-            legs = [leg for transaction in command.transactions for leg in transaction.legs]
-            self.accounts.update(filter(None, [account for leg in legs for account in (leg.source, leg.target)]))
-            self.rows.update([leg.values["reverses"] for leg in legs if "reverses" in leg.values])
-            self.holds.update([leg.values["hold"] for leg in legs if "hold" in leg.values])
-            for transaction in command.transactions:
-                ids = transaction.row_ids
-                self.rows.update(ids)
+            sent = command.transactions
+            self.accounts.update(filter(None, sent.sources), filter(None, sent.targets))
+            self.rows.update(sent.row_ids, [values["reverses"] for values in sent.values if "reverses" in values])
+            self.holds.update([values["hold"] for values in sent.values if "hold" in values])
+            for transaction in sent if LegKind.HOLD in sent.kinds else ():
                 # A new hold gets the id of its leg's row. The slice skips the transaction's header row, if any.
-                of_legs = zip(ids[-len(transaction.legs) :], transaction.legs, strict=True)
+                of_legs = zip(transaction.row_ids[-len(transaction.legs) :], transaction.legs, strict=True)
                 self.holds.update([id_ for id_, leg in of_legs if leg.kind is LegKind.HOLD])
 
 

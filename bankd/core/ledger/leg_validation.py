@@ -5,7 +5,7 @@ The rules are K16, K23, K27 to K33, K38 to K45, K52 to K58, K61 and K62 in docs/
 Clients call this module before they send, nodes before they propose, and the ledger before it applies. The fast path
 functions are shortcuts that recognize common valid transactions; all others get the full check, `validate_transaction`.
 
-The fast path calls the values of a whole transaction `notes`.
+The values of a whole transaction are called its `notes`.
 
 A leg with `continues` pays what the leg before it left unpaid, which forms a chain. A leg with `rest` has no amount,
 and stands for all that its hold still reserves.
@@ -21,9 +21,8 @@ from typing import Any, Final
 
 import attrs
 
-from bankd.core.columns import NO_VALUES, STORED, Values
+from bankd.core.columns import NO_VALUES, NOTES, STORED, Values
 from bankd.core.days import FIRST_DAY
-from bankd.core.labels import KEY_END, PAIR_END
 from bankd.core.ledger.commands import (
     NAME_A_HOLD,
     WITH_TWO_ACCOUNTS,
@@ -49,8 +48,7 @@ from bankd.core.ledger.validation import (
     validate_amount,
     validate_pair,
     validate_tx_id,
-    validate_value,
-    values_well_formed,
+    validate_written,
 )
 from bankd.errors import Refusal
 from bankd.types import (
@@ -70,8 +68,8 @@ LEGS_OUT_OF_RANGE: Final = "LEGS_OUT_OF_RANGE"
 HEADER_ID_BYTES_MAX: Final = ID_BYTES_MAX - len(f"#{LEGS_MAX}")  # so that the id of every leg is valid
 
 _RECENT_CHARS_MAX: Final = 256  # longer values bypass the cache of `_validate_recent_value`
-_OF_EVERY_LEG: Final = frozenset({"memo", "reference", "value_date"})
-_OF_TRANSACTION: Final = _OF_EVERY_LEG | {"labels"}
+_OF_TRANSACTION: Final = frozenset(NOTES)
+_OF_EVERY_LEG: Final = _OF_TRANSACTION - {"labels"}
 _SETTINGS: Final = frozenset({"floor", "ceiling", "state", "account_labels", "velocity", "spend_until"})
 _CONDITIONS: Final = frozenset({"balance_min", "balance_max", "available_min", "available_max"})
 _OF_CHAINS: Final = frozenset({"continues", "at_most"})
@@ -105,12 +103,24 @@ def validate_transactions(command: SubmitTransactions, *, first_row: int = 0) ->
         return refuse(BATCH_EMPTY, "a request must have at least one transaction")
     if (refusal := validate_leg_count(command.leg_count)) is not None:
         return refusal
-    if _columns_fit_fast_path(command.transactions):
+    if (invalid := first_invalid(command.transactions)) is None:
         return None
-    for row, transaction in enumerate(command.transactions, first_row):
-        if (refusal := validate_transaction(transaction)) is not None:
-            prefix = f"transaction {row}: " if row > 0 or len(command.transactions) > 1 else ""
-            return _with_position(refusal, prefix, row=str(row), client_tx_id=cut_id(transaction.tx_id))
+    position, refusal = invalid
+    row = first_row + position
+    prefix = f"transaction {row}: " if row > 0 or len(command.transactions) > 1 else ""
+    return _with_position(refusal, prefix, row=str(row), client_tx_id=cut_id(command.transactions.tx_ids[position]))
+
+
+def first_invalid(sent: TransactionColumns) -> tuple[int, Refusal] | None:
+    """Return the position of the first invalid transaction among one or more, and its refusal, or None.
+
+    A success is remembered in `sent.is_checked`.
+    """
+    if not _columns_fit_fast_path(sent):
+        for position, transaction in enumerate(sent):
+            if (refusal := validate_transaction(transaction)) is not None:
+                return position, refusal
+        sent.is_checked = True
     return None
 
 
@@ -125,11 +135,7 @@ def validate_leg_count(legs: int) -> Refusal | None:
 def transactions_well_formed(command: SubmitTransactions) -> bool:
     """Whether the ledger may apply this command. It checks again, because a log may contain anything (K14)."""
     sent = command.transactions
-    return (
-        bool(sent.tx_ids)
-        and (_columns_fit_fast_path(sent) or not any(map(validate_transaction, sent)))
-        and is_caller_name(command.caller)
-    )
+    return bool(sent.tx_ids) and first_invalid(sent) is None and is_caller_name(command.caller)
 
 
 def check_together(commands: Sequence[Command]) -> None:
@@ -145,7 +151,7 @@ def check_together(commands: Sequence[Command]) -> None:
 
 
 def _columns_fit_fast_path(sent: TransactionColumns) -> bool:
-    """Whether these transactions are valid, have no labels or chains, and have only legs between two accounts.
+    """Whether these transactions are valid, have no chains, and have only legs between two accounts.
 
     The check goes column by column, in a fraction of the time of `validate_transaction`: first the numbers of legs,
     then which fields occur together, and then the ids, the amounts and the contents of those fields. A success is
@@ -155,7 +161,6 @@ def _columns_fit_fast_path(sent: TransactionColumns) -> bool:
         return True
     if not (1 <= min(sent.leg_counts) <= max(sent.leg_counts) <= LEGS_MAX):
         return False
-    notes = list(filter(None, sent.notes))
     values = list(filter(None, sent.values))
     amounts = sent.amounts
     # Collect the distinct shapes: a kind and the names of the values. A transfer without values always fits.
@@ -164,7 +169,7 @@ def _columns_fit_fast_path(sent: TransactionColumns) -> bool:
         for kind, leg_values in zip(sent.kinds, sent.values, strict=True)
         if leg_values or kind is not _TRANSFER
     }
-    if not (all(starmap(_shape_fits_fast_path, shapes)) and all(map(_OF_EVERY_LEG.issuperset, notes))):
+    if not (all(starmap(_shape_fits_fast_path, shapes)) and _OF_TRANSACTION.issuperset(sent.notes)):
         return False
     # A leg with `rest` must have the amount 0, but `rows_well_formed` accepts only 1 or more. So for such a leg, pass
     # it 1 if the amount is right, and 0 if it is wrong.
@@ -175,8 +180,9 @@ def _columns_fit_fast_path(sent: TransactionColumns) -> bool:
         ]
     sent.is_checked = (
         texts_well_formed(sent.tx_ids, HEADER_ID_BYTES_MAX)
-        and rows_well_formed(SubmitTransfers(sent.tx_ids, sent.sources, sent.targets, amounts))
-        and (not (notes or values) or _are_valid_values(notes + values))
+        and rows_well_formed(SubmitTransfers(sent.tx_ids, sent.sources, sent.targets, amounts, sent.notes))
+        and all(map(any, sent.notes.values()))
+        and (not values or _are_valid_values(values))
     )
     return sent.is_checked
 
@@ -190,23 +196,18 @@ def _shape_fits_fast_path(kind: LegKind, *names: str) -> bool:
 
 def _are_valid_values(rows: Sequence[Values]) -> bool:
     """Whether all these values are valid, and none is 0 or empty."""
-    columns: dict[str, list[Any]] = {}
-    for row in rows:
-        for name, value in row.items():
-            columns.setdefault(name, []).append(value)
+    columns = {name: [row[name] for row in rows if name in row] for name in dict.fromkeys(chain(*rows))}
     return all(map(all, columns.values())) and columns_well_formed(columns)
 
 
 def fits_fast_path(tx_id: str, legs: Sequence[Leg], notes: Values = NO_VALUES) -> bool:
     """Whether this is a valid transaction of a few transfers, holds and captures, with short ids in ASCII.
 
-    Such a transaction has no labels, and its legs name at most a currency, a hold and `rest`. A client calls this
-    first, because it takes a third of the time of `validate_transaction`. If the result is false, the transaction may
-    be valid nevertheless.
+    Its legs name at most a currency, a hold and `rest`. A client calls this first, because it takes a third of the
+    time of `validate_transaction`. If the result is false, the transaction may be valid nevertheless.
     """
-    for name, value in notes.items():
-        if not (name in _OF_EVERY_LEG and value and values_well_formed(STORED[name], (value,))):
-            return False
+    if notes and _validate_values(notes, _OF_TRANSACTION, "a transaction"):
+        return False
     ids = [tx_id]  # The ids of the transaction, its holds and its accounts are checked together at the end.
     for leg in legs:
         kind, source, target, values = leg.kind, leg.source, leg.target, leg.values
@@ -356,13 +357,7 @@ def _validate_values(values: Values, allowed: Set[str], owner: str, *, may_remov
 def _validate_value(name: str, value: Any, may_remove: bool) -> Refusal | None:
     if value == "":
         return refuse(LEG_INVALID, f"{name} is empty: leave it out")
-    if (refusal := validate_value(STORED[name], value)) is not None:
-        return refusal
-    # Packed labels are one string, with KEY_END after each key and PAIR_END between the pairs. So with a PAIR_END
-    # appended, the two separators are adjacent exactly where a value is empty.
-    if name in ("labels", "account_labels") and not may_remove and KEY_END + PAIR_END in value + PAIR_END:
-        return refuse(f"{name.upper()}_INVALID", "a label needs a value; only in an update an empty one removes it")
-    return None
+    return validate_written(name, value, may_remove)
 
 
 # Most legs repeat a currency, a floor or a date of earlier legs. A long text is not cached: it may have megabytes.

@@ -14,7 +14,7 @@ Both paths write what they decide into the same columns, `NewRows`, which are th
 """
 
 from collections.abc import Callable, Iterator
-from itertools import accumulate, compress, repeat
+from itertools import accumulate, repeat
 from typing import Final
 
 from bankd.core.columns import NO_VALUES, Values
@@ -34,7 +34,7 @@ _HEADER: Final = LegKind.TRANSACTION
 
 # A value that is not listed sends its transaction to the rules. So this path cannot mishandle a new column.
 _FAST_PATH_VALUES: Final = frozenset(
-    {"memo", "reference", "labels", "value_date", "currency", "expires_in_ms", "never_expires", "hold", "rest"}
+    {"memo", "reference", "value_date", "currency", "expires_in_ms", "never_expires", "hold", "rest"}
     | {"beyond_hold"}  # `_end_hold` accepts only a capture that its hold covers.
 )
 
@@ -42,8 +42,8 @@ _FAST_PATH_VALUES: Final = frozenset(
 class NewRows:
     """The rows of new transactions, in columns. They start with the request's values, and get the outcome later.
 
-    Transaction number `at` has the rows from `starts[at]` up to `starts[at + 1]`. `values` lacks the columns that
-    `Recorder` needs for nearly every row, and that follow from the others: `kind`, `leg`, `legs` and `caller`.
+    Transaction number `at` has the rows from `starts[at]` up to `starts[at + 1]`. `values` may lack what follows
+    from the other columns: `kind`, `leg`, `legs`, `caller`, and the notes that a row inherits from its transaction.
     """
 
     def __init__(self, recorder: Recorder, sent: TransactionColumns, callers: list[str]) -> None:
@@ -60,11 +60,6 @@ class NewRows:
         for start, legs in zip(self.starts, sent.leg_counts, strict=False):
             if legs > 1:
                 self._insert_header(start)
-        # Each row inherits its transaction's values (`notes`), unless the leg overrides them.
-        for at, notes in compress(enumerate(sent.notes), sent.notes):  # only the transactions that have notes
-            for row in range(self.starts[at], self.starts[at + 1]):
-                leg_values = self.values[row]
-                self.values[row] = {**notes, **leg_values} if leg_values else notes
 
     def _insert_header(self, row: int) -> None:
         self.kinds.insert(row, _HEADER)
@@ -94,7 +89,11 @@ class FastPath:
         balances, lowest, highest = accounts.balances, accounts.lowest, accounts.highest
         currency_of = accounts.settings.currencies
         starts, kinds, sources, targets, amounts = rows.starts, rows.kinds, rows.sources, rows.targets, rows.amounts
+        days, periods = rows.sent.notes.get("value_date"), self._recorder.periods
         for at in transactions:
+            if days and "" < days[at] <= periods.last_day:  # It is dated back into a closed period.
+                yield at
+                continue
             for row in range(starts[at], starts[at + 1]):
                 kind = kinds[row]
                 if kind is _HEADER:

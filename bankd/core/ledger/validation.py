@@ -22,14 +22,14 @@ See docs/reference/rules.md for codes such as K1.
 """
 
 import re
-from collections.abc import Callable, Mapping, Sequence
-from itertools import repeat
+from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import lru_cache
 from operator import eq, lt
 from typing import Any, Final
 
-from bankd.core.columns import OPTIONAL, STORED, Column, Kind, ValueColumns
+from bankd.core.columns import STORED, Column, Kind, ValueColumns
 from bankd.core.days import is_day
-from bankd.core.labels import KEY_END, PAIR_END, labels_fit
+from bankd.core.labels import KEY_END, PAIR_END, has_empty_value, labels_fit
 from bankd.core.ledger.commands import CreateAccount, SubmitTransfers
 from bankd.core.velocity import are_limits, is_use
 from bankd.errors import Code, Refusal
@@ -65,7 +65,7 @@ TIME_NOT_NANOSECONDS: Final = "TIME_NOT_NANOSECONDS"
 
 SYSTEM_PREFIX: Final = "@"  # of accounts that belong to the system: clients may only read them
 
-_TEXT, _ID, _NUMBER = Kind.TEXT, Kind.ID, Kind.NUMBER  # a global is faster than a member of an enum
+_TEXT, _ID, _NUMBER, _LABELS = Kind.TEXT, Kind.ID, Kind.NUMBER, Kind.LABELS  # globals are faster than enum members
 _CONTROL_BYTES: Final = bytes([*range(0x20), 0x7F])
 # U+0080-009F in UTF-8, where 0xC2 is always the first byte of a character.
 _CONTROL_PAIR: Final = re.compile(rb"\xc2[\x80-\x9f]")
@@ -76,9 +76,10 @@ _NO_TEXT: Final = r"\x00-\x1f\x7f-\x9f\ud800-\udfff"  # control characters, and 
 # Packed labels are one text of the form: key KEY_END value PAIR_END key KEY_END value (core/labels.py).
 # Both separators are control characters, so a key or value ends at the next one.
 _LABEL: Final = rf"[^={_NO_TEXT}]+{KEY_END}[^{_NO_TEXT}]*"  # a nonempty key without "=", and a value that may be empty
-_LABELS: Final = re.compile(rf"{_LABEL}(?:{PAIR_END}{_LABEL})*")  # one or more labels
+_PACKED_LABELS: Final = re.compile(rf"{_LABEL}(?:{PAIR_END}{_LABEL})*")  # one or more labels
 _LABEL_VALUE: Final = re.compile(rf"{KEY_END}[^{_NO_TEXT}]*")  # a value, with the KEY_END before it
 _LABEL_KEY: Final = re.compile(rf"(?:^|{PAIR_END})([^{KEY_END}]*)")  # captures a key, at the start or after a PAIR_END
+_SHORT_LABELS_CHARS_MAX: Final = LABELS_BYTES_MAX // 4  # so many cannot exceed the limit, at 4 bytes a character
 _SHOWN_CHARS_MAX: Final = 64  # of an invalid id in a message, because it may have megabytes
 
 # A current time in seconds, milliseconds or microseconds falls in this range. As nanoseconds, it would be in 1970.
@@ -157,6 +158,15 @@ def validate_value(column: Column, value: Any) -> Refusal | None:
     return refuse(f"{column.name.upper()}_INVALID", f"{column.name} {fault}", limit=str(column.limit))
 
 
+def validate_written(name: str, value: Any, may_remove: bool = False) -> Refusal | None:
+    """Return why a write may not have this value in a column, or None. `may_remove` allows a label without a value."""
+    column = STORED[name]
+    refusal = validate_value(column, value)
+    if refusal is None and column.kind is _LABELS and not may_remove and has_empty_value(value):
+        return refuse(f"{name.upper()}_INVALID", "a label needs a value; only in an update an empty one removes it")
+    return refusal
+
+
 def validate_time(field: str, time_ns: int) -> Refusal | None:
     """Return why the time of a query is refused (K22), or None: it looks like a time in a larger unit.
 
@@ -187,7 +197,9 @@ def rows_well_formed(command: SubmitTransfers) -> bool:
 
 
 def columns_well_formed(columns: ValueColumns) -> bool:
-    """Whether all values of these optional columns are valid."""
+    """Whether all values of these optional columns are valid in a write."""
+    if "labels" in columns and has_empty_value(PAIR_END.join(columns["labels"])):
+        return False
     return all(map(values_well_formed, map(STORED.__getitem__, columns), columns.values(), strict=False))
 
 
@@ -209,25 +221,35 @@ def values_well_formed(column: Column, values: Sequence[Any]) -> bool:
     if kind is _NUMBER:
         return bool(0 <= min(values) <= max(values) <= column.limit)
     is_valid, _ = _SHAPES[kind]
-    return all(map(is_valid, set(values) - {""}))
+    distinct = set(values) - {""}
+    return all(map(is_valid, _stand_ins_for_labels(distinct) if kind is _LABELS else distinct))
 
 
-def many_labels_well_formed(texts: Sequence[str]) -> bool:
-    """Whether all these packed labels are valid. Most differ only in their values, so their keys are checked once."""
-    # Cut out the values, so that texts with the same keys become equal. An invalid character is not cut out, and fails
-    # the check. Only the texts that may exceed the size limit are also checked whole.
-    without_values = set(map(_LABEL_VALUE.sub, repeat(KEY_END), texts)) - {""}
-    long = [text for text in texts if len(text) > LABELS_BYTES_MAX // 4]  # A character has at most 4 bytes.
-    return all(map(_are_labels, [*without_values, *long]))
+def _stand_ins_for_labels(texts: Collection[str]) -> Collection[str]:
+    """Return a few packed labels that are all valid exactly if all `texts` are.
+
+    Most texts differ only in their values, such as order numbers. With the values cut out, they become equal. An
+    invalid character is not cut out, and so fails the check. A text that may exceed the size limit stands for itself.
+    """
+    without_values = _LABEL_VALUE.sub(KEY_END, "\0".join(texts)).split("\0")
+    if len(without_values) != len(texts):  # There is no text, or one contains the NUL that has joined them.
+        return texts
+    return {*without_values, *[text for text in texts if len(text) > _SHORT_LABELS_CHARS_MAX]}
 
 
 def _are_labels(packed: str) -> bool:
     """Whether packed labels (core/labels.py) are within the limits, well formed, and sorted by distinct keys."""
-    if not labels_fit(packed) or _LABELS.fullmatch(packed) is None:
+    return _are_recent_labels(packed) if len(packed) <= _SHORT_LABELS_CHARS_MAX else _check_labels(packed)
+
+
+def _check_labels(packed: str) -> bool:
+    if not labels_fit(packed) or _PACKED_LABELS.fullmatch(packed) is None:
         return False
     keys = _LABEL_KEY.findall(packed)
     return all(map(lt, keys, keys[1:], strict=False))
 
+
+_are_recent_labels: Final = lru_cache(maxsize=256)(_check_labels)  # A long text is not cached: it may have megabytes.
 
 # For each kind of column but TEXT, ID and NUMBER: the test of one value, and how a refusal describes a valid one.
 _SHAPES: Final[Mapping[Kind, tuple[Callable[[Any], object], str]]] = {
@@ -293,7 +315,7 @@ def _refuse_row(command: SubmitTransfers, row: int, first_row: int) -> Refusal:
         or validate_pair(source, target)
     )
     if refusal is None:
-        by_column = [validate_value(column, optional.get(column.name, column.empty)) for column in OPTIONAL]
+        by_column = [validate_written(name, optional[name]) for name in STORED if name in optional]
         refusal = next(filter(None, by_column), None)
     assert refusal is not None, f"row {row} is malformed, but no rule refuses it"
     number = first_row + row

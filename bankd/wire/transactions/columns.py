@@ -7,9 +7,9 @@ other schemas, and lets protobuf's C code do the looping. Take these transaction
     t1: transfer a -> b 10 EUR, hold a -> c 20 EUR
     t2: transfer d -> e 30 EUR
 
-First, `MergedRequest` (proto/entry.proto) extracts what varies: ids, accounts and amounts. A parser merges all
-occurrences of a message that is not declared `repeated`, and in this schema only the innermost fields are. The result
-is one column for each field of each kind of leg:
+First, `MergedRequest` (proto/entry.proto) extracts what varies: ids, accounts, amounts and notes. A parser merges
+all occurrences of a message that is not declared `repeated`, and in this schema only the innermost fields are. The
+result is one column for each field of each kind of leg:
 
     tx_ids [t1, t2]
     transfer: sources [a, d], targets [b, e], amounts [10, 30]
@@ -24,22 +24,24 @@ The kinds then say how to interleave the columns: the amounts in the order of th
 
 protobuf omits empty fields, so a column does not show which legs lack a value. A column is therefore usable only if all
 legs of its kind have a value, or none has. Any other request is decoded message by message, with the same result.
+The same holds for the *notes* of the transactions, such as memos, where each key of a label counts as a column.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
 from functools import lru_cache
-from itertools import chain
+from itertools import chain, compress
 from typing import Any, Final, NamedTuple
 
 from google.protobuf.unknown_fields import UnknownFieldSet
 
-from bankd.core.columns import NO_VALUES, Values
+from bankd.core.columns import NO_VALUES, NOTES, ValueColumns, Values, to_columns
+from bankd.core.labels import pack_columns
 from bankd.core.ledger.commands import NAME_A_HOLD, WITH_TWO_ACCOUNTS, Leg, SubmitTransactions, TransactionColumns
 from bankd.pb import entry_pb2
 from bankd.pb import ledger_pb2 as pb
-from bankd.types import LegKind
+from bankd.types import LABELS_MAX, LegKind
 from bankd.wire.schemas import without_fields
-from bankd.wire.transactions import decode_notes, decode_transaction
+from bankd.wire.transactions import decode_notes, decode_transaction, field_name
 
 _FEW_TRANSACTIONS: Final = 2  # Up to this many, a request with unusual legs is decoded message by message.
 _CACHED_LAYOUT_BYTES_MAX: Final = 256  # A longer layout is not cached, because it may have megabytes.
@@ -109,14 +111,38 @@ def _merged_columns(request: pb.SubmitTransactionsRequest) -> TransactionColumns
                 for leg_values, hold_id in zip(values, hold_ids, strict=True)
             ]
         )
-    # Notes are a transaction's fields besides its id and legs, such as its memo. `MergedRequest` lacks them, too.
-    has_notes = len(UnknownFieldSet(merged)) > 0
-    notes = list(map(decode_notes, request.transactions[:])) if has_notes else [NO_VALUES] * len(tx_ids)
-    return TransactionColumns(tx_ids, leg_counts, notes, kinds, sources, targets, amounts, values)  # type: ignore[arg-type]
+    try:
+        notes = _notes(merged, len(tx_ids))
+    except _HasGaps:
+        notes = to_columns(list(map(decode_notes, request.transactions[:])))
+    return TransactionColumns(tx_ids, leg_counts, kinds, sources, targets, amounts, values, notes)  # type: ignore[arg-type]
 
 
 class _HasGaps(Exception):
-    """Some legs of a kind have a field, and others do not."""
+    """Some legs of a kind, or some transactions, have a field, and others do not."""
+
+
+def _notes(merged: entry_pb2.MergedRequest.Transactions, count: int) -> ValueColumns:
+    """Return the transactions' fields besides their ids and legs. Raises _HasGaps unless all have the same fields."""
+    columns = {name: value for field, value in merged.ListFields() if (name := field_name(field)) in NOTES}
+    if not columns:
+        return NO_VALUES
+    if "labels" in columns:
+        columns["labels"] = _labels(merged.labels.keys[:], merged.labels.values[:], count)
+    if {count} != set(map(len, columns.values())):
+        raise _HasGaps
+    return {name: column[:] for name, column in columns.items()}
+
+
+def _labels(keys: Sequence[str], values: Sequence[str], count: int) -> list[str]:
+    """Return the packed labels of each transaction. Raises _HasGaps unless all have the same keys.
+
+    protobuf writes the key and the value of each entry of a map, even empty ones. A transaction has no key twice.
+    """
+    distinct = dict.fromkeys(keys)
+    if len(distinct) > LABELS_MAX or not len(keys) == len(values) == count * len(distinct):
+        raise _HasGaps
+    return pack_columns({key: list(compress(values, map(key.__eq__, keys))) for key in distinct})
 
 
 def _value_per_leg(column: Sequence[Any], leg_count: int, absent: object) -> Sequence[Any]:
@@ -148,9 +174,11 @@ def _layout_of(body: bytes) -> _Layout:
 def _decode_layout(encoded: bytes) -> _Layout:
     """Decode a layout transaction by transaction, since a new batch mostly combines layouts that are cached."""
     transactions = entry_pb2.SealedRequest.FromString(encoded).transactions[:]  # Each is left encoded.
-    legs_by_transaction = [
-        _cached_legs(body) if len(body) <= _CACHED_LAYOUT_BYTES_MAX else _decode_legs(body) for body in transactions
-    ]
+    distinct = {
+        body: _cached_legs(body) if len(body) <= _CACHED_LAYOUT_BYTES_MAX else _decode_legs(body)
+        for body in dict.fromkeys(transactions)
+    }
+    legs_by_transaction = list(map(distinct.__getitem__, transactions))
     legs = list(chain.from_iterable(legs_by_transaction))
     kinds, values = tuple([leg.kind for leg in legs]), tuple([leg.values for leg in legs])
     return _Layout(

@@ -39,6 +39,7 @@ pytestmark = pytest.mark.slow
 BUSY = Refusal(Code.RESOURCE_EXHAUSTED, "TOO_MANY_CALLS", "busy", retryable=True, retry_after_ms=1)
 BROKEN = Refusal(Code.INTERNAL, "BROKEN", "a bug")
 
+NOTES = {"memo": "m", "value_date": "2026-11-30", "labels": {"order": "7"}}
 CALLS = {
     "transfer": lambda client: client.transfer("a", "b", 7, tx_id="t"),
     "refused transfer": lambda client: client.transfer("a", "b", 5000, tx_id="t"),
@@ -47,6 +48,9 @@ CALLS = {
     "transfer without an exception": lambda client: client.try_transfer("a", "b", 5000, tx_id="t"),
     "transfer in other letters": lambda client: client.transfer("a", "ü", 7, tx_id="t"),
     "transaction": lambda client: client.submit([legs.transfer("a", "b", 7)] * 2, tx_id="t", reference="r"),
+    "transfer with notes": lambda client: client.transfer("a", "b", 7, tx_id="t", **NOTES),
+    "transaction with notes": lambda client: client.submit([legs.transfer("a", "b", 7)] * 2, tx_id="t", **NOTES),
+    "invalid label": lambda client: client.transfer("a", "b", 7, tx_id="t", labels={"k": ""}),
     "balance": lambda client: client.get_balance("a"),
     "balance of no account": lambda client: client.get_balance("nobody"),
     "status": lambda client: client.get_transfer_status("t"),
@@ -107,6 +111,7 @@ def test_fast_path_needs_no_core(standing_connection, monkeypatch):
         assert client.transfer("a", "b", 7).amount == 7
         assert client.transfer("a", "b", 7, reference="r", memo="für").memo == "für"
         assert client.submit([legs.transfer("a", "b", 7)] * 2, reference="r").legs[1].reference == "r"
+        assert client.transfer("a", "b", 7, **NOTES).labels == {"order": "7"}
 
 
 def test_call_without_an_answer_is_unknown_at_its_deadline(standing_connection):

@@ -32,8 +32,7 @@ def read_columns(given: Mapping[str, object]) -> SubmitTransfers:
     """Return the arguments of `transfer_columns` as one batch of any size, whose values are not validated yet.
 
     `given` has the arguments by name. The batch has no ids if `tx_ids` is None. It shares no list with the caller.
-    Value dates are returned as texts in the optional column "value_date". No node accepts that column in a batch of
-    transfers, so `DatedBatch` (batches.py) sends such rows as transactions.
+    Value dates are returned as texts in the optional column "value_date".
 
     Raises:
       TypeError: an argument or a value has the wrong type, or a value is missing.

@@ -10,7 +10,7 @@ from bankd.core.columns import STORED
 from bankd.core.labels import pack_labels
 from bankd.core.ledger.queries import ListAccounts, SumBalances
 from bankd.core.ledger.state import key_index
-from bankd.core.ledger.validation import many_labels_well_formed, values_well_formed
+from bankd.core.ledger.validation import _check_labels, values_well_formed
 from tests.core.ledger.bank import Bank
 from tests.core.ledger.legs import open_, pay, submit, update
 
@@ -50,12 +50,12 @@ def test_a_search_does_not_wait_for_an_index_that_writes_outrun():
     assert [index.catch_up(range(end), lambda *_: ()) for end in (100, 200)] == [False, True]
 
 
-PARTS = st.sampled_from(["", "a", "b", "=", "\n", "\x1e", "\x1f", "😀" * 64])
+PARTS = st.sampled_from(["", "a", "b", "=", "\n", "\0", "\x1e", "\x1f", "😀" * 64])
 
 
 @pytest.mark.slow
 @given(
     st.lists(st.lists(st.tuples(PARTS, PARTS).map("\x1f".join), max_size=2).map("\x1e".join), min_size=1, max_size=2)
 )
-def test_a_start_accepts_the_labels_that_a_write_accepts(texts):
-    assert many_labels_well_formed(texts) == values_well_formed(STORED["account_labels"], texts)
+def test_a_column_of_labels_is_valid_exactly_if_each_of_its_texts_is(texts):
+    assert values_well_formed(STORED["account_labels"], texts) == all(map(_check_labels, filter(None, texts)))
