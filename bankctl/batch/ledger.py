@@ -4,11 +4,13 @@ The protocols let the modules that choose ids run without a client. `bankctl.led
 """
 
 from collections.abc import Collection, Mapping
+from functools import lru_cache
 from typing import Protocol
 
 from bankctl.batch.payment import AS_WRITTEN, Payment
 from bankd.client import Transfer, TransferRequest
 from bankd.core.columns import Values
+from bankd.core.labels import unpack_labels
 
 
 class Records(Protocol):
@@ -24,7 +26,16 @@ class Ledger(Records, Protocol):
 def request_of(payment: Payment, accounts: tuple[str, str], tx_id: str) -> TransferRequest:
     """Return the request for a payment. It does not name the default currency, which may have no code."""
     code = "" if payment.currency.is_default else payment.currency.code
-    return TransferRequest(*accounts, payment.amount, tx_id, currency=code, **payment.optional)
+    day, labels = payment.value_date or None, _labels_of(payment.labels)
+    return TransferRequest(
+        *accounts, payment.amount, tx_id, currency=code, value_date=day, labels=labels, **payment.optional
+    )
+
+
+@lru_cache(maxsize=256)
+def _labels_of(packed: str) -> Mapping[str, str] | None:
+    """Rows with equal labels share one mapping."""
+    return unpack_labels(packed) or None
 
 
 def written_values(holder: Transfer | TransferRequest) -> Values:

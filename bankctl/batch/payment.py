@@ -73,7 +73,7 @@ class Payment:
     """One parsed row of a payment file.
 
     A decimal amount is taken to be in the default currency, until currencies.py sets the real one and corrects
-    `amount`. Apart from that, only `recorded.check_expired` and copying.py change a parsed payment.
+    `amount`. Apart from that, only `recorded.check_expired` and copying.py change a payment of `read_batch`.
     """
 
     number: int  # the first payment is 1

@@ -9,7 +9,6 @@ response has a higher index, and so still counts as new.
 """
 
 from collections.abc import Iterator, Sequence
-from operator import attrgetter
 from typing import Final
 
 import attrs
@@ -21,18 +20,12 @@ from bankctl.batch.tally import CHUNK_ROWS, IN_DOUBT, NOT_SENT, Tally
 from bankctl.errors import OutOfTime
 from bankctl.printing.columns import Row
 from bankctl.session.command_context import CommandContext
-from bankd.core.columns import OPTIONAL
 from bankd.errors import BankError, OutcomeUnknown, Unavailable
 from bankd.types import TransferStatus
 
 CHUNK_S: Final = 30.0  # The default timeout of one chunk. It is long enough for several failovers.
 
 _UNKNOWN: Final = TransferStatus.UNKNOWN
-# The argument of `transfer_columns` for each field of a request.
-_ARGUMENT_NAMES: Final = {name: f"{name}s" for name in ("source", "target", "amount", "tx_id")} | {
-    column.name: column.plural for column in OPTIONAL
-}
-_GET_FIELDS: Final = attrgetter(*_ARGUMENT_NAMES)
 
 
 @attrs.frozen
@@ -102,10 +95,7 @@ class Sending:
         self._tally.sending(len(steps))
         if self._prepared.plan.needs_transactions:
             return bank.submit_many([step.transaction() for step in steps], batch_size=CHUNK_ROWS, timeout_s=timeout_s)
-        rows = [_GET_FIELDS(step.transfer()) for step in steps]
-        # Transpose the rows, because `transfer_columns` takes one sequence per field: sources, targets and so on.
-        columns = dict(zip(_ARGUMENT_NAMES.values(), zip(*rows, strict=True), strict=True))
-        return bank.transfer_columns(**columns, batch_size=CHUNK_ROWS, timeout_s=timeout_s).transfers()
+        return bank.transfer_many([step.transfer() for step in steps], batch_size=CHUNK_ROWS, timeout_s=timeout_s)
 
     def _find_refunds(self, steps: Sequence[Step], chunk_results: Sequence[Result]) -> None:
         """Look up whether the steps that an earlier run may have paid were refunded since."""
