@@ -87,10 +87,8 @@ class BankOperations(Client, Protocol):
         """
         tx_id = id_or_new(self, tx_id)
         # All three flags must be exactly False. Any other value, even 0, goes to `legs.transfer`, which validates it.
-        if up_to is force is to_ceiling is False:
-            row = calls.transfer_row(
-                source, target, amount, tx_id, value_date, labels, memo=memo, reference=reference, currency=currency
-            )
+        if value_date is None and not labels and up_to is force is to_ceiling is False:
+            row = calls.transfer_row(source, target, amount, tx_id, memo=memo, reference=reference, currency=currency)
             transfer = await send_row(self, row, timeout_s)
         else:
             leg = legs.transfer(
@@ -128,10 +126,8 @@ class BankOperations(Client, Protocol):
           InvalidArgument: the transfer is invalid whatever the ledger holds, and its id stays unused.
         """
         tx_id = id_or_new(self, tx_id)
-        if up_to is force is to_ceiling is False:
-            row = calls.transfer_row(
-                source, target, amount, tx_id, value_date, labels, memo=memo, reference=reference, currency=currency
-            )
+        if value_date is None and not labels and up_to is force is to_ceiling is False:
+            row = calls.transfer_row(source, target, amount, tx_id, memo=memo, reference=reference, currency=currency)
             return await send_row(self, row, timeout_s)
         leg = legs.transfer(source, target, amount, currency=currency, up_to=up_to, force=force, to_ceiling=to_ceiling)
         transaction = transaction_row([leg], tx_id, memo, reference, value_date, labels)

@@ -183,7 +183,8 @@ def to_columns(rows: Sequence[Values]) -> ValueColumns:
     """Return the columns in which at least one of these rows has a value."""
     if not any(rows):
         return NO_VALUES
-    empties = {name: STORED[name].empty for name in dict.fromkeys(chain(*rows))}
+    names = set(chain(*rows))
+    empties = {name: column.empty for name, column in STORED.items() if name in names}
     return {name: [row.get(name, empty) for row in rows] for name, empty in empties.items()}
 
 

@@ -75,7 +75,7 @@ def draw_call(choice):
     notes = choice([None, None, "2026-01-02"]), choice(LABELS)
     if choice([True, False]):
         texts = {"currency": choice(CURRENCIES), "reverses": choice(["", "", "t1"]), "reference": reference}
-        return transfer_row(*choice(PAIRS), choice(AMOUNTS), tx_id, *notes, memo=memo, **texts).single_call()
+        return transfer_row(*choice(PAIRS), choice(AMOUNTS), tx_id, memo=memo, **texts).single_call()
     try:
         parts = [draw_leg(choice) for _ in range(choice([1, 1, 2, 3]))]
         return transaction_row(parts, tx_id, memo, reference, *notes).single_call()

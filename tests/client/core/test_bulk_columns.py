@@ -188,8 +188,6 @@ def test_an_invalid_note_is_named_with_its_row_before_anything_is_sent(notes, er
     if error is InvalidArgument:
         texts = notes.get("value_date", ""), pack_labels(notes.get("labels", {}))
         assert FastTransaction("t", (legs.transfer("a", "b", 1),), "", "", *texts).call() is None
-        row = calls.transfer_row("a", "b", 1, "t", **notes)
-        assert (row.single_call(), words in row.batch([row]).validate().message) == (None, True)
     with pytest.raises(error, match=f"^row 4: {words}"):
         calls.batches([TransferRequest("a", "b", 1, "t", **one) for one in of_rows], 3, lambda count: [])
     with pytest.raises(error, match=f"^row 4: {words}"):
@@ -198,9 +196,9 @@ def test_an_invalid_note_is_named_with_its_row_before_anything_is_sent(notes, er
 
 def test_a_generator_may_change_the_legs_and_labels_that_it_has_yielded():
     def requests(make):
-        parts, labels = [], {}
+        parts, labels = [legs.transfer("a", "poor", 1, memo="0")], {}
         for number in range(1, 4):
-            parts[:], labels["order"] = [legs.transfer("a", "poor", number)], str(number)
+            parts[0].amount, parts[0].values["memo"], labels["order"] = number, str(number), str(number)
             yield make(parts, labels, number)
 
     bank = new_bank(uses_fast_path=True)
@@ -212,6 +210,7 @@ def test_a_generator_may_change_the_legs_and_labels_that_it_has_yielded():
     )
     rows = [one.legs[0] for one in send(bank, first.call())] + send(bank, second.call())
     assert [(row.amount, row.labels["order"]) for row in rows] == [(1, "1"), (2, "2"), (3, "3")] * 2
+    assert [row.memo for row in rows[:3]] == ["1", "2", "3"]
 
 
 def test_transfers_with_notes_are_cut_into_requests_that_a_node_takes():
