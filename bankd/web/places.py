@@ -68,7 +68,7 @@ class Places:
 
 # One caller gets at most 128 of these. Its client has room for 256 calls, so the other half remains for payments.
 LONG_POLLS: Final = Places("long polls", 256)
-STATEMENTS: Final = Places("statements", 8)  # Each is kept in memory as a whole.
+STATEMENTS: Final = Places("statements", 8)  # The API keeps each in memory as a whole.
 REPORTS: Final = Places("reports", 8)  # A trial balance is also kept in memory as a whole.
 
 
@@ -93,4 +93,6 @@ async def while_connected(receive: Receive) -> AsyncIterator[None]:
     except ExceptionGroup as group:
         # The first error has cancelled the other task. Unwrap it, because callers expect no ExceptionGroup.
         first = group.exceptions[0]
+        while isinstance(first, ExceptionGroup):  # The block has a task group of its own.
+            first = first.exceptions[0]
         raise first from first.__cause__
