@@ -31,6 +31,7 @@ from bankd.embedded import WAIT_IF_ARCHIVED
 from bankd.errors import Code, OutcomeUnknown, Refusal
 from bankd.web.app import build_app
 from bankd.web.clients import NOT_OWNER_KEY
+from bankd.web.console.downloads import DownloadFailed
 from bankd.web.console.session import Sessions
 from bankd.web.problems import problem
 from bankd.web.roles import Person
@@ -175,6 +176,8 @@ def app_of_worker() -> ASGIApp:
             # If the response has started, uvicorn closes the connection, so the caller sees that it is truncated.
             if not response_started:
                 await problem(OutcomeUnknown(_STOPPING), 503)(scope, receive, send)
+        except DownloadFailed as error:  # uvicorn closes the connection here, too. The log needs no traceback.
+            logging.getLogger("uvicorn.error").warning("%s", error)
 
     return answer_even_if_stopped
 

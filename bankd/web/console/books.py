@@ -25,13 +25,14 @@ from bankd.types import OPENING_ACCOUNT
 from bankd.web.charts import visible_chart
 from bankd.web.console import notation
 from bankd.web.console.days import Days, as_of_text
-from bankd.web.console.downloads import LINES_MAX, csv_file, text_cell
+from bankd.web.console.downloads import csv_file, text_cell
 from bankd.web.console.finding import SCAN_BATCH_ROWS, fill, truncate_page
 from bankd.web.console.page import HISTORY_S, NotFound, Values, Visit
 from bankd.web.console.scopes import offered_currencies
 from bankd.web.places import REPORTS
 
 LINES_PER_PAGE: Final = 50
+LINES_MAX: Final = 50_000  # A downloaded turnover is kept in memory. `bankctl` prints one of any length.
 
 # The sections of the chart that each of these report lines adds up. Any other line covers only the class of its name.
 _SECTIONS: Final = {

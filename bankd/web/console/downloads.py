@@ -1,18 +1,24 @@
-"""Send a report as a CSV file."""
+"""Send a report as a CSV file, at once or as a stream."""
 
 import csv
 import io
 import re
-from collections.abc import Iterable, Sequence
+from codecs import BOM_UTF8
+from collections.abc import AsyncGenerator, Iterable, Sequence
+from contextlib import aclosing
 from typing import Final
 
 import anyio.to_thread
+import attrs
+from starlette.datastructures import Headers
 from starlette.responses import Response
+from starlette.types import Send
 
 from bankd.base.text.currency_signs import SIGNS
 from bankd.base.text.spreadsheet import exactly_for_spreadsheet
+from bankd.errors import BankError
 
-LINES_MAX: Final = 50_000  # A report is kept in memory. `bankctl` prints one of any length.
+type Records = Iterable[Sequence[object]]
 
 # The parts of what LibreOffice converts. It reads the currency sign of the user's locale, which we do not know. A sign
 # such as R counts only beside a space, because R-1042 and RM44 are more likely ids than rand and ringgit.
@@ -49,14 +55,55 @@ def text_cell(text: str) -> str:
     return f"'{text}" if is_converted else exactly_for_spreadsheet(text)
 
 
-async def csv_file(name_parts: Iterable[object], records: Iterable[Sequence[object]]) -> Response:
+async def csv_file(name_parts: Iterable[object], records: Records) -> Response:
     """Return the records as a CSV download. Its name joins those of `name_parts` that are not empty.
 
     The caller must escape user-supplied text with `text_cell`. This function cannot escape every cell, because
     amounts must stay numbers.
     """
+    return Response(BOM_UTF8 + await _encode(records), headers=_headers(name_parts))  # Excel needs the BOM.
+
+
+class DownloadFailed(Exception):
+    """A download has failed after its status was sent. The server then drops the connection, so the browser knows."""
+
+
+@attrs.frozen
+class StreamedCsv:
+    """A download like that of `csv_file`, whose records are read only as fast as the browser takes them."""
+
+    name_parts: Sequence[object]
+    first_records: Records
+    more_records: AsyncGenerator[Records]
+
+    async def stream(self, send: Send, *, with_body: bool) -> None:
+        """Send the file. Raises DownloadFailed if the bank cannot supply all of it."""
+
+        async def send_bytes(body: bytes) -> None:
+            await send({"type": "http.response.body", "body": body, "more_body": True})
+
+        # nginx would otherwise read the whole file, however slow the browser is.
+        headers = Headers(_headers(self.name_parts) | {"x-accel-buffering": "no"})
+        await send({"type": "http.response.start", "status": 200, "headers": headers.raw})
+        try:
+            if with_body:
+                await send_bytes(BOM_UTF8 + await _encode(self.first_records))
+                async with aclosing(self.more_records):
+                    async for records in self.more_records:
+                        await send_bytes(await _encode(records))
+        except BankError as error:
+            # A proxy or a middleware may hide that the connection was dropped, so the file says it, too.
+            await send_bytes(await _encode([[f"ERROR: this file is incomplete, so download it again ({error})"]]))
+            raise DownloadFailed(f"a download has ended early: {error}") from error
+        await send({"type": "http.response.body"})
+
+
+async def _encode(records: Records) -> bytes:
     file = io.StringIO()
     await anyio.to_thread.run_sync(csv.writer(file).writerows, records)
-    name = "_".join(map(str, filter(None, name_parts)))
-    headers = {"content-disposition": f'attachment; filename="{re.sub(r"[^A-Za-z0-9_-]", "-", name)}.csv"'}
-    return Response(file.getvalue().encode("utf-8-sig"), headers=headers, media_type="text/csv")  # Excel needs the BOM.
+    return file.getvalue().encode()
+
+
+def _headers(name_parts: Iterable[object]) -> dict[str, str]:
+    name = re.sub(r"[^A-Za-z0-9_-]", "-", "_".join(map(str, filter(None, name_parts))))
+    return {"content-type": "text/csv; charset=utf-8", "content-disposition": f'attachment; filename="{name}.csv"'}

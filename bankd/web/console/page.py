@@ -23,6 +23,7 @@ from bankd.client.toolkit.tokens import Token
 from bankd.errors import BankError, Code, Refusal
 from bankd.types import AtLeast, Currency, LogIndex, ReadMode, Stale
 from bankd.web.clients import Lent, client_for
+from bankd.web.console.downloads import StreamedCsv
 from bankd.web.console.notation import ZONE
 from bankd.web.console.rendering import render
 from bankd.web.console.session import OTHER_ORIGIN, is_own_origin, sign_in_form
@@ -96,7 +97,7 @@ class Page:
     """
 
     title: str
-    read: Callable[[Visit], Awaitable[Values | Response]]
+    read: Callable[[Visit], Awaitable[Values | Response | StreamedCsv]]
     template: str = ""
     menu: str = ""  # the entry of the menu that it belongs to, if that is not its title
     is_of_account: bool = False  # The id in its address names an account, which is read first.
@@ -126,8 +127,10 @@ class Page:
         async with while_connected(receive), anyio.create_task_group() as tasks:
             if self.template and self.write is None:  # An action may answer with a redirect.
                 tasks.start_soon(send_working_notice)
-            answer = await self._answer(request, token)
+            answer = await self._answer(request, token, send)
             tasks.cancel_scope.cancel()
+        if answer is None:
+            return
         if isinstance(answer, Response):  # a download or a redirect
             await answer(scope, receive, send)
             return
@@ -141,8 +144,11 @@ class Page:
         else:
             await HTMLResponse(top(has_failed=status != 200) + html, status)(scope, receive, send)
 
-    async def _answer(self, request: Request, token: Token) -> tuple[int, str] | Response:
-        """Return a download or a redirect, or else the HTTP status and the HTML that follows top.html."""
+    async def _answer(self, request: Request, token: Token, send: Send) -> tuple[int, str] | Response | None:
+        """Return a download or a redirect, or else the HTTP status and the HTML that follows top.html.
+
+        A streamed download needs the caller's client until it ends. So it is sent here, and the result is None.
+        """
         write = self.write if request.method == "POST" else None
         if write is not None and not is_own_origin(request):
             return self._failure(request, 403, OTHER_ORIGIN)
@@ -150,6 +156,9 @@ class Page:
             async with client_for(request, token, writes=write is not None) as lent:
                 visit = await self._begin_visit(lent, request)
                 values = await (write or self.read)(visit)
+                if isinstance(values, StreamedCsv):
+                    await values.stream(send, with_body=request.method != "HEAD")
+                    return None
         except BankError as error:
             if error.code is Code.UNAUTHENTICATED:
                 return 401, render("sign_in_late.html", request, then="", message="")

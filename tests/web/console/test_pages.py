@@ -18,11 +18,11 @@ from bankd import SyncBankClient
 from bankd.books import Chart
 from bankd.client import BankClient, PaymentsPage, Transfer, TransfersPage
 from bankd.client.payments.search import Search
-from bankd.client.toolkit.statement_reader import StatementReader
+from bankd.client.toolkit.statement_cursor import StatementCursor
 from bankd.local import free_ports
 from bankd.types import TransferStatus
 from bankd.web import create_app, places
-from bankd.web.console import books, finding, notation, page, session, statement
+from bankd.web.console import books, finding, notation, page, session
 from bankd.web.console.notation import moment_in_zone
 from bankd.web.console.pictures import balance_chart
 from tests.web.conftest import TOKENS
@@ -280,13 +280,8 @@ def test_statement_is_a_file_that_a_spreadsheet_does_not_run(web):
     ]
 
 
-def test_statement_that_is_too_long_names_the_limit(web, monkeypatch):
-    monkeypatch.setattr(statement, "LINES_MAX", 3)
-    assert "more than 3 lines" in read(web, "/statement", 422, id="fees", **ALWAYS)
-
-
 def test_statements_beyond_a_few_wait_for_their_turn(bank_url, monkeypatch):
-    make, steps = StatementReader.by_value_date, []
+    make, steps = StatementCursor.seek, []
 
     async def make_slowly(*arguments, **named):
         steps.append("begin")
@@ -295,7 +290,7 @@ def test_statements_beyond_a_few_wait_for_their_turn(bank_url, monkeypatch):
         steps.append("end")
         return made
 
-    monkeypatch.setattr(StatementReader, "by_value_date", make_slowly)
+    monkeypatch.setattr(StatementCursor, "seek", make_slowly)
     monkeypatch.setattr(places.STATEMENTS, "count", 2)
     with console(bank_url, "reader") as web, ThreadPoolExecutor() as threads:
         answers = threads.map(web.get, ["/statement?id=fees", "/statement.csv?id=fees"])
