@@ -239,5 +239,6 @@ def test_table_of_loggers_has_those_of_the_program():
         "bankd.webhooks",
         "bankd.temporal.reconciliation",
         "uvicorn",
+        "uvicorn.error",
     }
     assert used == {f"{parent}.{last}" for parent, names in LOGGERS.items() for last in names.split()}
