@@ -111,7 +111,7 @@ def _steps(client: Client, requests: Iterable[Request]) -> Iterator[tuple[Write,
         of_kind: list[Any] = list(group)
         try:
             if kind is TransactionRequest:
-                for transaction_batch in transactions.batches(of_kind, LEGS_MAX, client._driver.make_id):
+                for transaction_batch in transactions.batches(of_kind, LEGS_MAX, client._driver.make_ids):
                     yield transaction_batch.command, transaction_batch.call()
             elif kind is TransferRequest:
                 for batch in calls.batches(of_kind, LEGS_MAX, client._driver.make_ids):

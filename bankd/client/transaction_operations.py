@@ -97,7 +97,7 @@ class TransactionOperations(Client, Protocol):
           InvalidArgument: a transaction is invalid. `metadata["row"]` is its number, counted from 0. If `requests` is a
             sequence, nothing was sent. An iterator is checked as it goes, so earlier transactions may have been sent.
         """
-        batches = transactions.batches(requests, batch_size, self._driver.make_id)
+        batches = transactions.batches(requests, batch_size, self._driver.make_ids)
         return await send_many(self, batches, timeout_s)
 
     async def get_transaction(

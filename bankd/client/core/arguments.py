@@ -183,6 +183,12 @@ def read_mode(read: ReadMode | None, at_least: IntLike | None, default: ReadMode
     return read
 
 
+def with_made_ids(tx_ids: Sequence[Any], make_ids: Callable[[int], list[str]]) -> list[Any]:
+    """Return the ids of many requests, with a new one in place of each None."""
+    made = iter(make_ids(sum([tx_id is None for tx_id in tx_ids])))
+    return [next(made) if tx_id is None else tx_id for tx_id in tx_ids]
+
+
 def column[T](
     kind: type[T], convert: Callable[[str, object], T], name: str, values: Sequence[object], first_row: int
 ) -> list[T]:

@@ -31,6 +31,11 @@ OPENING = [
 LONGEST_LABEL = {"k" * 200: "é" * 156}
 
 
+def no_ids(count):
+    assert count == 0
+    return []
+
+
 def new_bank(*, uses_fast_path):
     bank = Bank()
     bank.ledger.uses_fast_path = uses_fast_path
@@ -118,7 +123,7 @@ def test_transactions_in_columns_have_the_results_and_the_digest_of_single_ones(
             TransactionRequest([draw.leg() for _ in range(random.choice(counts))], draw.tx_id(row), **draw.notes())
             for row in range(random.randint(1, 12))
         ]
-        [batch] = transactions.batches(requests, 1000, str)
+        [batch] = transactions.batches(requests, 1000, no_ids)
         assert batch.body == b"".join(row_of(request).body for request in requests)
         assert [*map(all_fields, send(bank, batch.call()))] == [*map(all_fields, send_row_by_row(model, requests))]
         assert bank.ledger.digest == model.ledger.digest
@@ -146,7 +151,7 @@ def test_transfers_with_notes_have_the_results_and_the_digest_of_transactions_of
             )
             for one in requests
         ]
-        [batch] = calls.batches(requests, 1000, lambda count: [])
+        [batch] = calls.batches(requests, 1000, no_ids)
         expected = [result.legs[0] for result in send_row_by_row(model, as_transactions)]
         assert [*map(all_fields, send(bank, batch.call()))] == [*map(all_fields, expected)]
         assert bank.ledger.digest == model.ledger.digest
@@ -189,9 +194,11 @@ def test_an_invalid_note_is_named_with_its_row_before_anything_is_sent(notes, er
         texts = notes.get("value_date", ""), pack_labels(notes.get("labels", {}))
         assert FastTransaction("t", (legs.transfer("a", "b", 1),), "", "", *texts).call() is None
     with pytest.raises(error, match=f"^row 4: {words}"):
-        calls.batches([TransferRequest("a", "b", 1, "t", **one) for one in of_rows], 3, lambda count: [])
+        calls.batches([TransferRequest("a", "b", 1, "t", **one) for one in of_rows], 3, no_ids)
     with pytest.raises(error, match=f"^row 4: {words}"):
-        transactions.batches([TransactionRequest([legs.transfer("a", "b", 1)], "t", **one) for one in of_rows], 3, str)
+        transactions.batches(
+            [TransactionRequest([legs.transfer("a", "b", 1)], "t", **one) for one in of_rows], 3, no_ids
+        )
 
 
 def test_a_generator_may_change_the_legs_and_labels_that_it_has_yielded():
@@ -203,10 +210,10 @@ def test_a_generator_may_change_the_legs_and_labels_that_it_has_yielded():
 
     bank = new_bank(uses_fast_path=True)
     [first] = transactions.batches(
-        requests(lambda parts, labels, n: TransactionRequest(parts, f"s{n}", labels=labels)), 9, str
+        requests(lambda parts, labels, n: TransactionRequest(parts, f"s{n}", labels=labels)), 9, no_ids
     )
     [second] = calls.batches(
-        requests(lambda _, labels, n: TransferRequest("a", "poor", n, f"t{n}", labels=labels)), 9, lambda _: []
+        requests(lambda _, labels, n: TransferRequest("a", "poor", n, f"t{n}", labels=labels)), 9, no_ids
     )
     rows = [one.legs[0] for one in send(bank, first.call())] + send(bank, second.call())
     assert [(row.amount, row.labels["order"]) for row in rows] == [(1, "1"), (2, "2"), (3, "3")] * 2
@@ -215,4 +222,4 @@ def test_a_generator_may_change_the_legs_and_labels_that_it_has_yielded():
 
 def test_transfers_with_notes_are_cut_into_requests_that_a_node_takes():
     requests = [TransferRequest("a", "b", 1, f"t{row}", value_date="2026-11-30") for row in range(2001)]
-    assert [len(batch.command) for batch in calls.batches(requests, 8192, lambda count: [])] == [1000, 1000, 1]
+    assert [len(batch.command) for batch in calls.batches(requests, 8192, no_ids)] == [1000, 1000, 1]
