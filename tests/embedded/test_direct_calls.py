@@ -131,6 +131,10 @@ def test_leg_with_another_type_than_decoding_gives_travels_as_bytes(change):
     assert [row.command() is None for row in rows] == [False, True]
 
 
+def test_leg_with_one_account_travels_as_bytes():
+    assert transaction_row([legs.open("ann", labels={"k": "v"})], "t", "", "", None, None).command() is None
+
+
 @pytest.mark.slow
 def test_node_decodes_no_direct_write_and_a_restart_gives_the_same_state(folder, monkeypatch):
     with open_bank(folder, timeout_s=60) as bank:

@@ -14,6 +14,7 @@ from bankd.client.core.transactions import FastTransaction, transaction_row
 from bankd.core.columns import NOTES
 from bankd.core.labels import pack_labels
 from bankd.core.ledger.commands import SubmitTransactions
+from bankd.core.ledger.queries import GetTransfer
 from bankd.errors import InvalidArgument
 from bankd.pb import ledger_pb2 as pb
 from bankd.wire.requests import decode_request
@@ -155,6 +156,19 @@ def test_transfers_with_notes_have_the_results_and_the_digest_of_transactions_of
         expected = [result.legs[0] for result in send_row_by_row(model, as_transactions)]
         assert [*map(all_fields, send(bank, batch.call()))] == [*map(all_fields, expected)]
         assert bank.ledger.digest == model.ledger.digest
+
+
+def test_a_row_records_the_memo_of_its_leg_or_else_that_of_its_transaction():
+    bank, own, plain = (
+        new_bank(uses_fast_path=True),
+        legs.transfer("a", "poor", 1, memo="own"),
+        legs.transfer("a", "poor", 1),
+    )
+    requests = [TransactionRequest([own], "t1"), TransactionRequest([plain, own], "t2", "common")]
+    [batch] = transactions.batches([*requests[::-1], TransactionRequest([plain], "t3", "last")], 9, no_ids)
+    send(bank, batch.call())
+    memos = [bank.ledger.read(GetTransfer(id_)).record.optional["memo"] for id_ in ("t2#1", "t2#2", "t1", "t3")]
+    assert memos == ["common", "own", "own", "last"]
 
 
 @pytest.mark.parametrize("seed", range(2))

@@ -17,7 +17,7 @@ from bankd.client.core import connection
 from bankd.client.core.client import ClientCore
 from bankd.client.drivers import sockets
 from bankd.client.drivers.poller import Poller, SelectPoller
-from bankd.errors import BankError, Code, OutcomeUnknown, Refusal, Unavailable
+from bankd.errors import BankError, Code, CurrencyMismatch, OutcomeUnknown, Refusal, Unavailable
 from tests.client.fake_server import (
     Answer,
     DropAfter,
@@ -112,6 +112,11 @@ def test_fast_path_needs_no_core(standing_connection, monkeypatch):
         assert client.transfer("a", "b", 7, reference="r", memo="für").memo == "für"
         assert client.submit([legs.transfer("a", "b", 7)] * 2, reference="r").legs[1].reference == "r"
         assert client.transfer("a", "b", 7, **NOTES).labels == {"order": "7"}
+
+
+def test_transfer_with_notes_names_its_currency(standing_connection):
+    with standing_connection() as (client, _server), pytest.raises(CurrencyMismatch):
+        client.transfer("a", "b", 7, currency="JPY", **NOTES)
 
 
 def test_call_without_an_answer_is_unknown_at_its_deadline(standing_connection):
