@@ -18,6 +18,8 @@ from bankd.base.text.currency_signs import SIGNS
 from bankd.base.text.spreadsheet import exactly_for_spreadsheet
 from bankd.errors import BankError
 
+STALL_S_MAX: Final = 60  # A download keeps its caller's client, and a worker has room for only so many.
+
 type Records = Iterable[Sequence[object]]
 
 # The parts of what LibreOffice converts. It reads the currency sign of the user's locale, which we do not know. A sign
@@ -77,10 +79,12 @@ class StreamedCsv:
     more_records: AsyncGenerator[Records]
 
     async def stream(self, send: Send, *, with_body: bool) -> None:
-        """Send the file. Raises DownloadFailed if the bank cannot supply all of it."""
+        """Send the file. Raises DownloadFailed if it cannot be completed, or if its reader stalls."""
 
         async def send_bytes(body: bytes) -> None:
-            await send({"type": "http.response.body", "body": body, "more_body": True})
+            with anyio.move_on_after(STALL_S_MAX):
+                return await send({"type": "http.response.body", "body": body, "more_body": True})
+            raise DownloadFailed(f"a download has ended early: its reader took nothing for {STALL_S_MAX} seconds")
 
         # nginx would otherwise read the whole file, however slow the browser is.
         headers = Headers(_headers(self.name_parts) | {"x-accel-buffering": "no"})
@@ -91,10 +95,13 @@ class StreamedCsv:
                 async with aclosing(self.more_records):
                     async for records in self.more_records:
                         await send_bytes(await _encode(records))
-        except BankError as error:
+        except DownloadFailed:
+            raise
+        except Exception as error:
             # A proxy or a middleware may hide that the connection was dropped, so the file says it, too.
-            await send_bytes(await _encode([[f"ERROR: this file is incomplete, so download it again ({error})"]]))
-            raise DownloadFailed(f"a download has ended early: {error}") from error
+            cause = error if isinstance(error, BankError) else "an internal error"
+            await send_bytes(await _encode([["ERROR", f"this file is incomplete, so download it again ({cause})"]]))
+            raise DownloadFailed(f"a download has ended early: {error!r}") from error
         await send({"type": "http.response.body"})
 
 
