@@ -326,11 +326,13 @@ def history_call(
     totals: tuple[int, ...] = (),
     *,
     only_refunded: bool = False,
+    only_day: str = "",
 ) -> ClientCall[TransfersPage]:
     """Return the call for one page of the history of an account, or of the whole bank for None.
 
     `totals` and `only_refunded` are hints from a search for payments. They allow the node to omit the rows of payments
-    that have none of these amounts, or that were not refunded.
+    that have none of these amounts, or that were not refunded. With the hint `only_day`, it may omit the rows
+    that have another value date.
     """
     if unknown := conditions.keys() - Conditions.__annotations__.keys():
         raise TypeError(f"list_transfers has no argument {min(unknown)!r}")
@@ -355,6 +357,7 @@ def history_call(
         prefix=conditions.get("prefix", ""),
         totals=totals,
         only_refunded=only_refunded,
+        only_day=only_day,
     )
     mode = read_mode(conditions.get("read"), conditions.get("at_least"), LINEARIZABLE)
     return calls.list_transfers(query, page_token, mode)

@@ -832,7 +832,7 @@ class ListAccountsResponse(_message.Message):
     def __init__(self, accounts: _Optional[_Iterable[_Union[Account, _Mapping]]] = ..., more: _Optional[bool] = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ..., next_after: _Optional[str] = ..., holds_index: _Optional[int] = ..., provisional: _Optional[bool] = ..., at_ns: _Optional[int] = ..., expires_before_ns: _Optional[int] = ...) -> None: ...
 
 class ListTransfersRequest(_message.Message):
-    __slots__ = ("account", "since_ns", "until_ns", "until_index", "statuses", "text", "newest_first", "limit", "page_token", "read", "with_suffix", "page_token_suffix", "kinds", "reference", "value_date_min", "value_date_max", "caller", "labels", "amount_min", "amount_max", "prefix", "with_packed_rows", "totals", "only_refunded")
+    __slots__ = ("account", "since_ns", "until_ns", "until_index", "statuses", "text", "newest_first", "limit", "page_token", "read", "with_suffix", "page_token_suffix", "kinds", "reference", "value_date_min", "value_date_max", "caller", "labels", "amount_min", "amount_max", "prefix", "with_packed_rows", "totals", "only_refunded", "only_day")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -864,6 +864,7 @@ class ListTransfersRequest(_message.Message):
     WITH_PACKED_ROWS_FIELD_NUMBER: _ClassVar[int]
     TOTALS_FIELD_NUMBER: _ClassVar[int]
     ONLY_REFUNDED_FIELD_NUMBER: _ClassVar[int]
+    ONLY_DAY_FIELD_NUMBER: _ClassVar[int]
     account: _bank_pb2.AccountId
     since_ns: int
     until_ns: int
@@ -888,7 +889,8 @@ class ListTransfersRequest(_message.Message):
     with_packed_rows: bool
     totals: _containers.RepeatedScalarFieldContainer[int]
     only_refunded: bool
-    def __init__(self, account: _Optional[_Union[_bank_pb2.AccountId, _Mapping]] = ..., since_ns: _Optional[int] = ..., until_ns: _Optional[int] = ..., until_index: _Optional[int] = ..., statuses: _Optional[_Iterable[_Union[_bank_pb2.TransferStatus, str]]] = ..., text: _Optional[str] = ..., newest_first: _Optional[bool] = ..., limit: _Optional[int] = ..., page_token: _Optional[str] = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ..., with_suffix: _Optional[bool] = ..., page_token_suffix: _Optional[str] = ..., kinds: _Optional[_Iterable[str]] = ..., reference: _Optional[str] = ..., value_date_min: _Optional[str] = ..., value_date_max: _Optional[str] = ..., caller: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., amount_min: _Optional[int] = ..., amount_max: _Optional[int] = ..., prefix: _Optional[str] = ..., with_packed_rows: _Optional[bool] = ..., totals: _Optional[_Iterable[int]] = ..., only_refunded: _Optional[bool] = ...) -> None: ...
+    only_day: str
+    def __init__(self, account: _Optional[_Union[_bank_pb2.AccountId, _Mapping]] = ..., since_ns: _Optional[int] = ..., until_ns: _Optional[int] = ..., until_index: _Optional[int] = ..., statuses: _Optional[_Iterable[_Union[_bank_pb2.TransferStatus, str]]] = ..., text: _Optional[str] = ..., newest_first: _Optional[bool] = ..., limit: _Optional[int] = ..., page_token: _Optional[str] = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ..., with_suffix: _Optional[bool] = ..., page_token_suffix: _Optional[str] = ..., kinds: _Optional[_Iterable[str]] = ..., reference: _Optional[str] = ..., value_date_min: _Optional[str] = ..., value_date_max: _Optional[str] = ..., caller: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., amount_min: _Optional[int] = ..., amount_max: _Optional[int] = ..., prefix: _Optional[str] = ..., with_packed_rows: _Optional[bool] = ..., totals: _Optional[_Iterable[int]] = ..., only_refunded: _Optional[bool] = ..., only_day: _Optional[str] = ...) -> None: ...
 
 class ListTransfersResponse(_message.Message):
     __slots__ = ("transfers", "next_page_token", "index", "age_ms", "balance", "searched", "stopped_early", "packed_rows", "row_tokens")

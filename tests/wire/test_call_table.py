@@ -40,7 +40,7 @@ BASE_FIELDS = {
     Method.GET_TURNOVER: "since until by_value_date prefix groups splits group after limit at_index",
 }
 # Hints only save time. A client gets the same result from a node that ignores them.
-HINTS = {Method.LIST_TRANSFERS: "totals only_refunded", Method.LIST_CHANGES: "with_packed_rows"}
+HINTS = {Method.LIST_TRANSFERS: "totals only_refunded only_day", Method.LIST_CHANGES: "with_packed_rows"}
 
 
 def test_every_call_and_every_query_has_a_row():

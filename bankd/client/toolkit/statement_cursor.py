@@ -5,7 +5,8 @@ time of recording. It holds no figure: the balance at a position is always read 
 
 By value date, a transfer is *moved* if its value date is not the day on which it was recorded. Two queues are merged:
 
-- The *recorded* queue has the period's transfers in log order. It supplies those that are not moved.
+- The *recorded* queue has the period's transfers in log order. It supplies those that are not moved. Where there are
+  many others, the node leaves them out.
 - The *dated* queue has the transfers with a value date in the period, ordered by that date. It supplies the moved ones.
 
 A queue keeps the transfers that it does not supply until their turn, so it never reads far ahead to find a line. All
@@ -16,8 +17,9 @@ transfer, but the node goes through the whole bank for it, which would make a cu
 """
 
 from collections import deque
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from datetime import date, timedelta
+from functools import partial
 from operator import attrgetter
 from typing import Final, Literal, Self, cast
 
@@ -25,6 +27,8 @@ import attrs
 
 from bankd.client.account_results import Account
 from bankd.client.aio import BankClient
+from bankd.client.history_operations import history_call
+from bankd.client.operations import run
 from bankd.client.results import Transfer, TransfersPage
 from bankd.client.statements import StatementLine
 from bankd.client.toolkit.argument_types import Conditions
@@ -36,7 +40,7 @@ from bankd.core.ledger.queries import PAGE_RECORDS_MAX
 from bankd.types import LINEARIZABLE, TIME_NS_MAX, AtLeast, LogIndex, TransferStatus
 
 SUMMED_ROWS_MAX: Final = 1_000  # The client adds up this many transfers in about 20 ms.
-FIRST_ROWS: Final = 128  # A query begins with enough rows for a page of the console, and doubles that with each call.
+FIRST_ROWS: Final = 128  # A call asks for so many rows, which fill a page of the console, plus the lines read so far.
 
 _DAY: Final = timedelta(days=1)
 _order: Final = attrgetter("day", "time_ns")
@@ -80,41 +84,57 @@ class _Passed:
         return self._count_like_last if _order(next_line) == self._last_order else 0
 
 
+class _Query(Conditions, total=False):
+    only_day: str  # The node may leave out the transfers that have another value date.
+
+
+type _Split = tuple[Sequence[Transfer], list[_Query]]  # the usable part of a page, and the queries for the rest
+
+
 @attrs.define(eq=False)
 class _Queue:
-    """The lines that some queries find, one query after the other. The lines of a query are ordered by their day."""
+    """The lines that some queries find, one query after the other.
 
-    _read: Callable[[Conditions, int, str], Awaitable[TransfersPage]]
-    _line_of: Callable[[Transfer], StatementLine]
-    _queries: list[Conditions]
+    If a page is not the last one, `_split` may replace the rest of its query. It is not asked while the pages stay
+    within one log entry, because a query cannot begin there.
+    """
+
+    _read: Callable[[_Query, str], Awaitable[TransfersPage]]
+    _lines_of: Callable[[Sequence[Transfer]], Iterable[StatementLine]]
+    _split: Callable[[_Query, Sequence[Transfer]], _Split | None]
+    _queries: list[_Query]
     lines: deque[StatementLine] = attrs.field(factory=deque)
     _page_token: str = ""
-    _limit: int = attrs.field(factory=lambda: FIRST_ROWS)
+    _last_ns: int = 0  # when the last transfer of the previous page was recorded
 
     async def first(self) -> StatementLine | None:
         while not self.lines and self._queries:
             query = self._queries[0]
-            page = await self._read(query, self._limit, self._page_token)
-            if page.more and query.get("value_date_min") != query.get("value_date_max"):
-                self._split_query(page)  # A later page may have an earlier value date.
-                continue
-            self.lines += sorted(map(self._line_of, page.transfers), key=_order)
-            self._page_token = page.next_page_token
-            if page.more:
-                self._limit = min(2 * self._limit, PAGE_RECORDS_MAX)
+            page = await self._read(query, self._page_token)
+            transfers: Sequence[Transfer] = page.transfers
+            previous_ns, self._last_ns = self._last_ns, transfers[-1].time_ns if transfers else self._last_ns
+            may_split = page.more and (not self._page_token or previous_ns < self._last_ns)
+            if may_split and (split := self._split(query, transfers)) is not None:
+                transfers, self._queries[:1] = split
+                self._page_token = ""
             else:
-                self._queries.pop(0)
+                self._page_token = page.next_page_token
+                if not page.more:
+                    self._queries.pop(0)
+            self.lines += self._lines_of(transfers)
         return self.lines[0] if self.lines else None
 
-    def _split_query(self, page: TransfersPage) -> None:
-        """Replace the first query by two that each have a part of its value dates."""
-        query = self._queries.pop(0)
-        first, last = cast("date", query["value_date_min"]), cast("date", query["value_date_max"])
-        # Value dates mostly rise with the log, so the page shows where to split. If they do not, halve the days.
-        middle = first + (last - first) // 2
-        if page.transfers:
-            middle = min(middle, page.transfers[len(page.transfers) // 2].value_date or middle)
-        self._queries[:0] = [query | {"value_date_max": middle}, query | {"value_date_min": middle + _DAY}]
+
+def _split_value_dates(query: _Query, first_page: Sequence[Transfer]) -> _Split | None:
+    """Replace a query for several value dates by two, because a later page may have an earlier value date."""
+    first, last = cast("date", query["value_date_min"]), cast("date", query["value_date_max"])
+    if first == last:
+        return None
+    # Value dates mostly rise with the log, so the page shows where to split. If they do not, halve the days.
+    middle = first + (last - first) // 2
+    if first_page:
+        middle = min(middle, first_page[len(first_page) // 2].value_date or middle)
+    return (), [query | {"value_date_max": middle}, query | {"value_date_min": middle + _DAY}]
 
 
 @attrs.define(eq=False)
@@ -165,13 +185,14 @@ class StatementCursor:
             raise ValueError(f"this page begins on {day}, which is outside the period")
         # A transfer that is not moved comes before the position exactly if it was recorded before `since_ns`.
         since_ns = min(max(position.time_ns, self._start_ns(day)), self._end_ns(day))
-        self._recorded = _Queue(self._read, self.reader.line, [Conditions(since=since_ns, until=period.until_ns)])
+        recorded = [_Query(since=since_ns, until=period.until_ns)]
+        self._recorded = _Queue(self._read_on, partial(map, self.reader.line), self._split_off_day, recorded)
         if self.reader.existed_by_end and self.account.created_ns >= since_ns:
             self._recorded.lines.append(self.reader.account_opened_line())
-        dated = [Conditions(since=position.time_ns, value_date_min=day, value_date_max=day)]
+        dated = [_Query(since=position.time_ns, value_date_min=day, value_date_max=day)]
         if day < period.last_day:
-            dated.append(Conditions(value_date_min=day + _DAY, value_date_max=period.last_day))
-        self._dated = _Queue(self._read, self._dated_line, dated if self._by == "value-date" else [])
+            dated.append(_Query(value_date_min=day + _DAY, value_date_max=period.last_day))
+        self._dated = _Queue(self._read_on, self._dated_lines, _split_value_dates, [] if self._by == "time" else dated)
         self.balance = await self._balance_before(position, since_ns)
         self._passed = _Passed()
         await self._skip(position.skip)
@@ -223,29 +244,41 @@ class StatementCursor:
         while True:
             recorded, dated = await self._recorded.first(), await self._dated.first()
             if dated is not None and (recorded is None or _order(dated) < _order(recorded)):
-                if self._is_moved(dated):
+                if self._is_moved(dated.transfer):
                     return self._dated
                 self._dated.lines.popleft()
             elif recorded is None:
                 return None
-            elif self._is_moved(recorded):
+            elif self._is_moved(recorded.transfer):
                 self._recorded.lines.popleft()
             else:
                 return self._recorded
 
-    def _is_moved(self, line: StatementLine) -> bool:
-        value_date = line.transfer.value_date if line.transfer is not None and self._by == "value-date" else None
-        return value_date is not None and value_date != self._period.day_of(line.time_ns)
+    def _is_moved(self, transfer: Transfer | None) -> bool:
+        if transfer is None or transfer.value_date is None or self._by == "time":
+            return False
+        return transfer.value_date != self._period.day_of(transfer.time_ns)
+
+    def _split_off_day(self, query: _Query, page: Sequence[Transfer]) -> _Split | None:
+        """After a page with moved transfers, read the rest of its last day with a query that skips such transfers."""
+        if "only_day" in query or not any(map(self._is_moved, page)):
+            return None
+        since_ns = page[-1].time_ns
+        day = self._period.day_of(since_ns)
+        queries = [_Query(since=since_ns, until=self._end_ns(day), only_day=day.isoformat())]
+        if day < self._period.last_day:
+            queries.append(query | {"since": self._end_ns(day)})
+        return [transfer for transfer in page if transfer.time_ns < since_ns], queries
 
     async def _balance_before(self, position: Position, since_ns: int) -> int:
         """Return the balance that was recorded before `since_ns`, corrected by the transfers that are moved across."""
-        balance = (await self._read(Conditions(until=since_ns, newest_first=True), 1)).balance or 0
+        balance = (await self._read(_Query(until=since_ns, newest_first=True), 1)).balance or 0
         if self._by == "time":
             return balance
         day = position.day
         # Transfers that are dated on the position's own day can be on the wrong side only if it is at a moved one.
-        backdated = Conditions(since=since_ns, value_date_max=day if position.time_ns > since_ns else day - _DAY)
-        postdated = Conditions(until=since_ns, value_date_min=day if position.time_ns < since_ns else day + _DAY)
+        backdated = _Query(since=since_ns, value_date_max=day if position.time_ns > since_ns else day - _DAY)
+        postdated = _Query(until=since_ns, value_date_min=day if position.time_ns < since_ns else day + _DAY)
         can_ask_node = self._end_ns(day) < TIME_NS_MAX  # A turnover cannot name a day after the year 2554.
         for query in backdated, postdated:
             page = None
@@ -253,7 +286,7 @@ class StatementCursor:
                 page = await self._read(query, SUMMED_ROWS_MAX, page.next_page_token if page else "")
                 if page.more and can_ask_node:
                     return await self._balance_from_turnover(position)
-                for line in map(self._dated_line, page.transfers):
+                for line in self._dated_lines(page.transfers):
                     counts_before = _order(line) < _order(position)
                     if query is backdated and counts_before:
                         balance += line.amount
@@ -267,7 +300,7 @@ class StatementCursor:
         balance = (await self._turnover(*day_ns, self.index)).opening_balance
         if position.time_ns <= self.account.created_ns:
             return balance
-        earlier = await self._read(Conditions(until=position.time_ns, newest_first=True), 1)
+        earlier = await self._read(_Query(until=position.time_ns, newest_first=True), 1)
         index = earlier.transfers[0].index if earlier.transfers else self.account.created_index
         return balance + (await self._turnover(*day_ns, index)).change
 
@@ -292,14 +325,17 @@ class StatementCursor:
         figures = closing + passed.debits - passed.credits, passed.debits, passed.credits, passed.count, closing
         return TurnoverLine(account.account, account.currency, account.exponent, *figures)
 
-    async def _read(self, query: Conditions, limit: int, page_token: str = "") -> TransfersPage:
-        query = query | {"statuses": [TransferStatus.COMMITTED_OK], "until_index": self.index, "at_least": self.index}
-        return await self._bank.list_transfers(
-            self.account.account, limit=limit, page_token=page_token, timeout_s=self._timeout_s, **query
-        )
+    async def _read_on(self, query: _Query, page_token: str) -> TransfersPage:
+        return await self._read(query, min(FIRST_ROWS + self._passed.count, PAGE_RECORDS_MAX), page_token)
 
-    def _dated_line(self, transfer: Transfer) -> StatementLine:
-        return self.reader.line(transfer, transfer.value_date)
+    async def _read(self, query: _Query, limit: int, page_token: str = "") -> TransfersPage:
+        query = query | {"statuses": [TransferStatus.COMMITTED_OK], "until_index": self.index, "at_least": self.index}
+        only_day = query.pop("only_day", "")
+        call = history_call(self.account.account, limit, page_token, query, only_day=only_day)
+        return await run(self._bank, call, self._timeout_s)
+
+    def _dated_lines(self, transfers: Sequence[Transfer]) -> list[StatementLine]:
+        return sorted([self.reader.line(transfer, transfer.value_date) for transfer in transfers], key=_order)
 
     def _start_ns(self, day: date) -> int:
         return moment("day", start_of_day(day, self._period.zone))

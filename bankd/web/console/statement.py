@@ -25,7 +25,8 @@ FILE_LINES: Final = 1_000  # A download has this many lines in memory.
 
 _COLUMNS: Final = "day", "time", "entry", "other_account", "amount", "balance", "currency", "tx_id", "memo", "reference"
 # The query parameter `page`: the lines to skip, and then perhaps the day and the time from which they are counted.
-_PAGE: Final = re.compile(r"(?P<skip>\d{1,18})(?:_(?P<day>\d{4}-\d\d-\d\d)_(?P<time_ns>\d{1,19}))?", re.ASCII)
+# No link skips more than the lines of one log entry, so a longer number would only keep the node busy.
+_PAGE: Final = re.compile(r"(?P<skip>\d{1,5})(?:_(?P<day>\d{4}-\d\d-\d\d)_(?P<time_ns>\d{1,19}))?", re.ASCII)
 
 
 async def statement(visit: Visit) -> Values:
@@ -38,7 +39,7 @@ async def statement(visit: Visit) -> Values:
     return {
         "days": days,
         "moment": await as_of_text(visit, days.at_index),
-        "statement": {"index": cursor.index, "provisional": cursor.reader.provisional},
+        "statement": {"index": cursor.index, "provisional": cursor.reader.provisional},  # for the macro `as_of`
         "warnings": [late_openings_warning(cursor.reader.late_openings)],
         "totals": page.totals,
         "lines": await cursor.reader.with_texts_of_holds(page.lines, cursor.index),

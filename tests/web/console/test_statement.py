@@ -17,12 +17,13 @@ from bankd import NO_FLOOR, SyncBankClient, legs, open_bank
 from bankd.base.text.units import format_money
 from bankd.client import BankClient, TransferRequest
 from bankd.client.toolkit import statement_cursor
+from bankd.client.toolkit.statement_cursor import StatementCursor
 from bankd.embedded import make_node
 from bankd.embedded.sync import SyncEmbeddedBank
 from bankd.errors import AccountNotFound, BankError, Code, Refusal, Unavailable
 from bankd.server.auth.callers import hash_token
 from bankd.web import create_app
-from bankd.web.console import statement
+from bankd.web.console import downloads, statement
 from bankd.web.console.downloads import DownloadFailed
 from tests.ages import aged
 from tests.waiting import wait_until
@@ -232,15 +233,17 @@ def test_an_account_that_was_opened_later_has_a_statement_of_its_backdated_payme
 
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory):
-    """A bank in which three accounts have 600 payments of November 2020, ten in each log entry."""
+    """A bank in which four accounts have 600 payments of November 2020."""
     folder = tmp_path_factory.mktemp("busy")
     now_ns = int(datetime(2020, 11, 1, tzinfo=UTC).timestamp()) * 10**9
     with SyncEmbeddedBank(make_node(folder, clock_ns=lambda: now_ns)) as bank:
-        bank.submit([legs.open("cards", floor=NO_FLOOR), *map(legs.open, ["plain", "dated", "imported"])])
+        bank.submit([legs.open("cards", floor=NO_FLOOR), *map(legs.open, ["plain", "dated", "imported", "settled"])])
         days = [date(2020, 11, 1 + number // 2) for number in range(60)]
         for day in days:
             dates = {"plain": None, "dated": day}
             bank.transfer_many([TransferRequest("cards", to, 1, value_date=dates[to]) for to in [*dates] * 10])
+            if day.day <= 3:
+                bank.transfer_many([TransferRequest("cards", "settled", 1, value_date=days[-1]) for _ in range(100)])
             now_ns += 12 * 3600 * 10**9
         for day in days:
             bank.transfer_many([TransferRequest("cards", "imported", 1, value_date=day) for _ in range(10)])
@@ -251,14 +254,14 @@ def folder(tmp_path_factory):
 @pytest.fixture
 def rows_read(monkeypatch):
     """The number of rows on each page of the history that the console reads."""
-    counts, list_transfers = [], BankClient.list_transfers
+    counts, read_page = [], StatementCursor._read
 
     async def counting(*arguments, **named):
-        page = await list_transfers(*arguments, **named)
+        page = await read_page(*arguments, **named)
         counts.append(len(page.transfers))
         return page
 
-    monkeypatch.setattr(BankClient, "list_transfers", counting)
+    monkeypatch.setattr(StatementCursor, "_read", counting)
     shrink(monkeypatch, lines=10, first_rows=12, page_rows=12, summed_rows=20)
     return counts
 
@@ -277,6 +280,13 @@ def test_a_page_reads_a_small_part_of_a_long_statement(folder, rows_read, accoun
             assert sum(rows_read) < 200  # for both pages
 
 
+def test_a_page_does_not_read_the_payments_that_are_dated_away_from_its_days(folder, rows_read):
+    with console(folder, **READERS) as web:
+        page = web.get("/statement", params={"id": "settled", "from": "2020-11-01"})
+    assert (lines_of(page)[-1][-1], figures_of(page)) == (9, [0, 0, 600, 600])
+    assert sum(rows_read) < 200
+
+
 def test_the_pages_of_a_short_statement_need_no_turnover_of_the_bank(folder, rows_read, monkeypatch):
     monkeypatch.setattr(BankClient, "turnover", None)
     with console(folder, **READERS) as web:
@@ -284,7 +294,7 @@ def test_the_pages_of_a_short_statement_need_no_turnover_of_the_bank(folder, row
         assert figures_of(follow(web, page, "Show more")) == [20, 0, 20, 40]
 
 
-@pytest.mark.parametrize("page", ["x", "-1", "0_2020-11-31_0", "0_2020-12-01_0", "0_2020-11-02"])
+@pytest.mark.parametrize("page", ["x", "-1", "100000", "0_2020-11-31_0", "0_2020-12-01_0", "0_2020-11-02"])
 def test_an_address_with_an_invalid_page_is_refused(folder, page):
     with console(folder, **READERS) as web:
         read(web, "/statement", 422, id="plain", page=page, **{"from": "2020-11-01"})
@@ -328,23 +338,39 @@ async def test_a_head_request_reads_no_lines(folder, rows_read):
     assert sum(rows_read) == 0
 
 
-async def test_a_download_that_fails_says_so_and_never_ends_its_response(folder, rows_read, monkeypatch):
+@pytest.mark.parametrize(
+    "error", [Unavailable(Refusal(Code.UNAVAILABLE, "UNAVAILABLE", "no node")), ValueError("no node")]
+)
+async def test_a_download_that_fails_says_so_and_never_ends_its_response(folder, rows_read, monkeypatch, error):
     messages = []
 
     async def fail(*_, **__):
-        raise Unavailable(Refusal(Code.UNAVAILABLE, "UNAVAILABLE", "no node answers"))
+        raise error
 
     def on_body(message):
         messages.append(message)
         if len(messages) == 3:
-            monkeypatch.setattr(BankClient, "list_transfers", fail)
+            monkeypatch.setattr(StatementCursor, "_read", fail)
 
-    with pytest.raises(DownloadFailed, match="no node answers"):
+    with pytest.raises(DownloadFailed, match="no node"):
         await download(folder, on_body)
     assert all(message["more_body"] for message in messages)
     text = b"".join(message["body"] for message in messages).decode()
     assert "closing balance" not in text
-    assert "ERROR: this file is incomplete" in text.splitlines()[-1]
+    assert text.splitlines()[-1].startswith('ERROR,"this file is incomplete')
+
+
+async def test_a_download_ends_if_its_reader_stalls(monkeypatch):
+    async def records():
+        yield [["line"]]
+
+    async def send(message):
+        if message.get("body") == b"line\r\n":
+            await anyio.sleep_forever()
+
+    monkeypatch.setattr(downloads, "STALL_S_MAX", 0.01)
+    with pytest.raises(DownloadFailed, match="took nothing"):
+        await downloads.StreamedCsv(["name"], [], records()).stream(send, with_body=True)
 
 
 @pytest.mark.nightly
@@ -364,4 +390,4 @@ def test_the_server_drops_a_download_whose_token_is_revoked(tmp_path):
                 received = []
                 with pytest.raises(httpx.RemoteProtocolError, match="incomplete"):
                     received.extend(answer.iter_lines())
-    assert "ERROR: this file is incomplete" in received[-1]
+    assert received[-1].startswith('ERROR,"this file is incomplete')

@@ -91,6 +91,7 @@ def tests_values(query: ListTransfers, columns: Collection[str]) -> bool:
         or query.labels
         or query.value_date_min
         or query.value_date_max
+        or query.only_day
     )
 
 
@@ -100,7 +101,7 @@ def deciding_kinds(query: ListTransfers) -> Collection[str | None]:
     The values include None if transfers match, because a row without a kind is a transfer.
     """
     has_values = query.text or query.reference or query.caller or query.labels
-    has_dates = query.value_date_min or query.value_date_max
+    has_dates = query.value_date_min or query.value_date_max or query.only_day
     if has_values or has_dates or query.statuses or query.within or tests_payments(query):
         return ()
     kinds = kinds_of(query)
@@ -120,6 +121,8 @@ def values_match(query: ListTransfers, value_of: ValueOf) -> bool:
     if query.caller and value_of("caller") != query.caller:
         return False
     if (query.value_date_min or query.value_date_max) and not has_value_date(query, value_of):
+        return False
+    if query.only_day and value_of("value_date") not in (None, query.only_day):
         return False
     text = query.text.casefold()
     return not text or any(has_text(value_of(name) or "", text) for name in SEARCHED)

@@ -79,6 +79,7 @@ class Plan:
             or query.caller
             or query.has_amounts
             or query.has_hints
+            or query.only_day
             # The prefix is tested on each row, unless `accounts` are the accounts that have it.
             or (query.prefix and (self.accounts is None or query.account is not None))
             or (query.within and (query.reference or query.labels))  # A tenant may not use their indexes.
