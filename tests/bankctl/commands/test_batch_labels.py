@@ -38,8 +38,9 @@ def test_flag_is_the_column_and_its_label_finds_and_undoes_the_file(bank, send, 
     assert (run("reverse --label batch=nov --yes").exit, received(bank)) == (0, {})
 
 
-def test_csv_output_has_the_labels(send):
-    assert send(PLAIN, "--batch-id nov --label batch=nov -o csv").out.count("batch=nov") == 2
+def test_csv_output_has_the_labels(unnamed_bank, run, tmp_path):
+    (file := tmp_path / "pay.csv").write_text(PLAIN)
+    assert run(f"batch {file} --batch-id nov --expect-total 30.00 --label batch=nov -o csv").out.count("batch=nov") == 2
 
 
 def test_flag_joins_the_labels_of_a_row_and_refuses_another_value(bank, send):

@@ -231,6 +231,15 @@ def test_an_account_that_was_opened_later_has_a_statement_of_its_backdated_payme
                 assert "after this period" in read(web, path, 404, id=name, **query)
 
 
+def test_a_batch_whose_later_rows_are_dated_away_repeats_no_line(folder, monkeypatch):
+    shrink(monkeypatch, lines=9, first_rows=2, page_rows=2, summed_rows=20)
+    with open_bank(folder, shared=True) as bank, console(folder, **READERS) as web:
+        bank.create_account("mixed")
+        days = [None, None, None, "2019-01-01", None, None]
+        bank.transfer_many([TransferRequest("cards", "mixed", 1, value_date=day) for day in days])
+        check_pages(web, {"id": "mixed", **ALWAYS}, bank.statement("mixed", since="2020-01-01", by="value-date"))
+
+
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory):
     """A bank in which four accounts have 600 payments of November 2020."""
