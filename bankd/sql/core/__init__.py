@@ -17,5 +17,5 @@ sql/__init__.py defines entries, handlers, keys and blocks. Several modules here
 - To *adopt* a payment that a restored database lacks is to rebuild its entry from the bank's record (adopting.py).
 - A *repair* reconciles the database with the bank after a restore of either (repair/).
 
-tombstones.py explains tombstones, marks.py the marks of a repair, and reviews.py its reviews.
+groups.py explains groups, tombstones.py tombstones, marks.py the marks of a repair, and reviews.py its reviews.
 """

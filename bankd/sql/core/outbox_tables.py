@@ -24,9 +24,11 @@ INSERT: Final = """
         tx_id, request, handler, data, keys, digest, format, state, outcome, added_ns, ended_ns, bank_index, bank_ns)"""
 # The id of the oldest entry that is first in the queue of one of this entry's keys. It is the entry's own id if nothing
 # is ahead of it, and NULL if the entry has no keys.
-OLDEST_QUEUE_HEAD: Final = """
+_OLDEST_QUEUE_HEAD: Final = """
     SELECT min((SELECT min(entry) FROM bankd_queue WHERE key = own.key))
     FROM bankd_queue AS own WHERE own.entry = bankd_outbox.id"""
+# A pending entry that is first in the queues of all its keys, or has no keys, and that no repair has blocked.
+IS_SENDABLE: Final = f"state = 'pending' AND id = coalesce(({_OLDEST_QUEUE_HEAD}), id) AND NOT {IS_IN_QUESTION}"
 # Lock a key by writing its row. A negative `used_ns` is a claim (`_KeyRow`), which the write must keep.
 # An advisory lock would be cheaper. But under REPEATABLE READ, a transaction that has waited for one would go on with
 # its old snapshot, and miss the entry of the previous holder. This write makes that transaction fail instead.
@@ -53,7 +55,7 @@ _LAST_PAYMENT: Final = """coalesce(
 # Up to two rows, told apart by their first column: the entry, and the last payment.
 _SEND_CONTEXT: Final = noting_row_security(
     f"""
-    SELECT 'entry', ({OLDEST_QUEUE_HEAD}), {IS_IN_QUESTION}, {_COLUMNS}
+    SELECT 'entry', ({_OLDEST_QUEUE_HEAD}), {IS_IN_QUESTION}, {_COLUMNS}
     FROM bankd_outbox WHERE tx_id = :tx_id AND state <> 'unknown'
     UNION ALL
     SELECT 'last', NULL, NULL, {_COLUMNS} FROM bankd_outbox WHERE id = {_LAST_PAYMENT}""",
@@ -91,6 +93,9 @@ _SET_CONTENT: Final = f"""
 _PENDING: Final = noting_row_security(
     f"{SELECT} WHERE state = 'pending' AND bank_index = 0 AND id > :after ORDER BY id LIMIT {BATCH_ROWS}",
     columns=_COLUMN_COUNT,
+)
+_SENDABLE_BETWEEN: Final = noting_row_security(
+    f"{SELECT} WHERE {IS_SENDABLE} AND bank_index = 0 AND id BETWEEN :low AND :high", columns=_COLUMN_COUNT
 )
 _UNREPORTED: Final = f"""
     {SELECT} WHERE state = 'refused' AND bank_index = {UNREPORTED} AND ended_ns <= :ns
@@ -267,6 +272,10 @@ class Entries[S]:
         """Return the next batch of pending entries, in the order of their `id`."""
         rows = complete_rows(await self.execute_alone(_PENDING, after=after))
         return sorted((Entry(*row) for row in rows), key=lambda entry: entry.id)  # A UNION promises no order.
+
+    async def sendable_between(self, low: int, high: int) -> list[Entry]:
+        """Return the pending entries in this range of `id` that no key and no repair holds back."""
+        return [Entry(*row) for row in complete_rows(await self.execute_alone(_SENDABLE_BETWEEN, low=low, high=high))]
 
     async def unreported(self, ended_until_ns: int) -> list[Entry]:
         """Return a batch of the refusals that are not reported yet."""

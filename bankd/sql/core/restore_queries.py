@@ -10,16 +10,12 @@ from typing import Final
 from bankd.sql.core import reviews
 from bankd.sql.core.database import BATCH_ROWS, FORMAT, Statement, with_rows
 from bankd.sql.core.entries import ADOPTED, DISMISSED_HANDLER, Entry, State
-from bankd.sql.core.marks import IS_IN_QUESTION
-from bankd.sql.core.outbox_tables import INSERT, OLDEST_QUEUE_HEAD, SELECT, Entries
+from bankd.sql.core.outbox_tables import INSERT, IS_SENDABLE, SELECT, Entries
 from bankd.sql.core.reviews import Cause, Review
 
 _REFUSED: Final = f"""
     {SELECT} WHERE state = 'refused' AND request <> '' AND id > :after ORDER BY id LIMIT {BATCH_ROWS}"""
-# The pending entries that are first in the queues of all their keys, or have no keys, and that no repair has blocked.
-_SENDABLE: Final = f"""
-    {SELECT} WHERE state = 'pending' AND added_ns <= :ns AND id = coalesce(({OLDEST_QUEUE_HEAD}), id)
-    AND NOT {IS_IN_QUESTION} ORDER BY bank_index, id LIMIT :count"""
+_SENDABLE: Final = f"{SELECT} WHERE {IS_SENDABLE} AND added_ns <= :ns ORDER BY bank_index, id LIMIT :count"
 _DONE_BETWEEN: Final = "WHERE state = 'done' AND bank_index BETWEEN :low AND :high"
 # All prefixes have `length` characters, so one pass finds the ids for all of them. PostgreSQL's index of the ids cannot
 # find a prefix, because its order depends on the collation.

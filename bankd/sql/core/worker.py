@@ -13,7 +13,7 @@ from typing import Final
 import attrs
 
 from bankd.errors import TRY_LATER, BankError, Code
-from bankd.sql.core import requests
+from bankd.sql.core import groups, requests
 from bankd.sql.core.background import RETRY_S_MAX, is_permanent, log
 from bankd.sql.core.checking import findings, scan_bank
 from bankd.sql.core.database import BATCH_ROWS
@@ -92,15 +92,28 @@ async def flush[S](
 ) -> set[str]:
     """Try each pending entry that is due, and return the ids that stay pending.
 
-    Raises Pending for a failure that the other entries would meet, too.
+    Neighbours without handlers are first tried as a group (groups.py). Raises Pending for a failure that the other
+    entries would meet, too.
     """
     waiting_keys: set[str] = set()  # the keys of unfinished entries; later entries with these keys must wait
     unfinished = set()
     after = 0
+
+    def may_try(entry: Entry) -> bool:
+        return waiting_keys.isdisjoint(entry.key_set) and is_due(entry)
+
     while True:
         batch = await sender.entries.pending_after(after)
-        for entry in batch:
-            if waiting_keys.isdisjoint(entry.key_set) and is_due(entry):
+        group_end = 0  # the position in `batch` after the last group
+        paid: set[str] = set()  # the ids that were recorded with that group
+        for position, entry in enumerate(batch):
+            group = groups.leading_group(batch[position:], may_try) if position >= group_end else []
+            if len(group) > 1 and may_try(entry):  # The watchdog names the entry that was asked about last.
+                group_end = position + len(group)
+                paid = await groups.try_to_pay(sender, group)
+            if entry.tx_id in paid:
+                continue
+            if may_try(entry):
                 with suppress(Postponed):
                     if await try_to_finish(sender, entry):
                         continue
