@@ -109,9 +109,29 @@ class Market:
         }[kind]
         return tx_id
 
+    def bill(self):
+        """Add a backlog without handlers, which is paid in groups. Its worker mostly dies."""
+        app = self.random.choice([self.app, self.wallets])
+        for _ in range(self.random.randint(2, 6)):
+            who, price = self.random.choice(PEOPLE), self.random.choice([5, 10, 25])
+            kind = "topup" if app is self.wallets else self.random.choice(["topup", "bill", "deposit"])
+            payment = {
+                "topup": legs.transfer(CARDS, who, price),
+                "bill": legs.transfer(who, SHOP, price),
+                "deposit": legs.hold(who, SHOP, price, expires_in=HOURS_20),
+            }[kind]
+            tx_id = f"t-{kind}-{len(self.requests)}-{who}"
+            self.requests[tx_id] = partial(app.pay, tx_id, [payment], then=None, reference=tx_id)
+            app.promise(tx_id, [payment], then=None, reference=tx_id)
+        with killed_at(self.random.randrange(6, 24)):
+            app.outbox.flush()
+
     def step(self):
-        """Take a new request, repeat one, crash in one, or deploy. Sometimes the background process runs, too."""
-        step = self.random.choices(["new", "crash", "retry", "deploy"], [24, 6, 4, 1])[0]
+        """Take a new request, repeat one, crash in one, bill, or deploy. Sometimes the background process runs, too."""
+        step = self.random.choices(["new", "crash", "retry", "bill", "deploy"], [24, 6, 4, 6, 1])[0]
+        if step == "bill":
+            self.bill()
+            return
         if step == "deploy":
             self.flush()
             self.fee_is_a_leg = False

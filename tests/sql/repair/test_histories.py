@@ -8,6 +8,7 @@ import pytest
 import time_machine
 
 from bankd import legs
+from bankd.sql.core import groups
 from bankd.testing import open_memory_bank
 from tests.sql.apps import METADATA, Site, engine_for, on
 from tests.sql.repair.market import PREFIXES, SHOP, Market, open_market
@@ -28,9 +29,22 @@ def wallets(app, empty_sqlite, tmp_path):
         yield wallets
 
 
+@pytest.fixture
+def group_sizes(monkeypatch):
+    """The size of each group that a worker has begun to pay."""
+
+    def note(sender, group):
+        sizes.append(len(group))
+        return try_to_pay(sender, group)
+
+    sizes, try_to_pay = [], groups.try_to_pay
+    monkeypatch.setattr(groups, "try_to_pay", note)
+    return sizes
+
+
 @pytest.mark.parametrize("seed", range(3))
 @on("blocking-sqlite", "django-sqlite", "async-asyncpg", "django-psycopg")
-def test_market_outlives_restores_of_the_bank_the_database_and_both(app, wallets, tmp_path, seed, request):
+def test_market_outlives_restores_of_the_bank_the_database_and_both(app, wallets, tmp_path, seed, request, group_sizes):
     def back_up():
         return site.backup(), app.dump(), wallets.dump(), market.recorded()
 
@@ -63,6 +77,7 @@ def test_market_outlives_restores_of_the_bank_the_database_and_both(app, wallets
             market.flush()
             market.check()
             assert (app.outbox.check().ok, wallets.outbox.check().ok) == (True, True)
+    assert group_sizes
 
 
 @pytest.mark.nightly
