@@ -4,12 +4,12 @@ import logging
 import threading
 from itertools import count, groupby
 from types import SimpleNamespace
-from unittest.mock import Mock, patch
+from unittest.mock import patch
 
 import pytest
 import sqlalchemy as sa
 
-from bankd import Prefix, SyncBankClient, errors, legs
+from bankd import Prefix, errors, legs
 from bankd.sql import calls
 from bankd.sql.core import groups, marks, resending, worker
 from bankd.sql.core.bank import Bank
@@ -163,14 +163,13 @@ def test_run_stops_between_groups_and_leaves_new_entries_to_their_process(app, l
 
 
 @once
-@pytest.mark.parametrize("is_wrapped", [False, True])
-def test_run_sends_no_group_to_a_bank_that_may_be_embedded(app, restored, monkeypatch, is_wrapped):
+def test_run_sends_a_group_to_an_embedded_bank(app, restored, monkeypatch):
     monkeypatch.setattr(worker, "HEAD_START_NS", 0)
-    app.client = Mock(spec=SyncBankClient, wraps=restored) if is_wrapped else restored
+    app.client = restored
     promise(app, "ab")
     waits = []
     app.outbox.run(stop=SimpleNamespace(is_set=waits.__len__, wait=waits.append))
-    assert log_entries(restored) == "a b"
+    assert log_entries(restored) == "ab"
 
 
 @once

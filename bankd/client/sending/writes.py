@@ -13,16 +13,19 @@ from contextvars import ContextVar
 from itertools import chain
 from typing import Any, Final, cast
 
+import attrs
+
 from bankd.base.system.signal_errors import raise_if_from_signal_handler
 from bankd.client.account_results import Account
 from bankd.client.core import calls
 from bankd.client.core.batches import USUAL_PACE, BatchRow, Pace
 from bankd.client.core.openings import AccountRequest, openings
+from bankd.client.core.pending import ClientCall
 from bankd.client.drivers.clocks import real_monotonic
 from bankd.client.operations import Client, countdown, run
 from bankd.client.results import Transfer
 from bankd.client.sending.explanations import explain
-from bankd.client.sending.own_token import Writes, has_token, refuse_new_writes, row_count
+from bankd.client.sending.own_token import Command, Writes, has_token, refuse_new_writes, row_count
 from bankd.client.transaction_results import Transaction
 from bankd.errors import BankError, InvalidArgument
 from bankd.wire.frames import FLAG_BACKGROUND
@@ -89,6 +92,23 @@ async def send_opening(client: Client, request: AccountRequest, timeout_s: float
     return await run(client, call, timeout_s)
 
 
+@attrs.frozen
+class _InBackground[T]:
+    """A batch whose request has FLAG_BACKGROUND."""
+
+    _batch: Writes[T]
+
+    @property
+    def command(self) -> Command:
+        return self._batch.command
+
+    def call(self) -> ClientCall[list[T]]:
+        return self._batch.call()._replace(flags=FLAG_BACKGROUND)
+
+    def failed(self, error: BankError) -> list[T]:
+        return self._batch.failed(error)
+
+
 async def send_many[T](
     client: Client, batches: Iterable[Writes[T]], timeout_s: float | None, pace: Pace = USUAL_PACE
 ) -> list[T]:
@@ -99,6 +119,8 @@ async def send_many[T](
     """
     limit_s = client._options.limit_s(timeout_s)
     token = client._options.token
+    if IN_BACKGROUND.get() and client._options.local_node is not None:
+        batches = list(map(_InBackground, batches))
     if not token.is_secret():
         return await client._driver.run_batches(batches, limit_s, pace)
     if not isinstance(batches, Sequence):

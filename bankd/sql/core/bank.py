@@ -35,16 +35,6 @@ class Bank:
     client: Any
     is_background: bool = False  # Its writes take the bank from no other instance.
 
-    @property
-    def may_submit_many(self) -> bool:
-        """False if the writes would need the background flag, which the client sets only on single writes.
-
-        Without the flag, the worker of a standby would take an embedded bank from the instance that has the traffic.
-        A wrapper that hides the client's options may wrap such a bank.
-        """
-        options = getattr(self.client, "_options", None)
-        return not self.is_background or (options is not None and options.local_node is None)
-
     async def get_transaction(self, tx_id: str) -> Transaction | None:
         """Return what the bank has under an id. The read is linearizable, whatever the client's read mode is."""
         return cast("Transaction | None", await _result(self.client.get_transaction(tx_id)))
@@ -65,7 +55,8 @@ class Bank:
 
     async def submit_many(self, requests: Sequence[TransactionRequest]) -> list[Transaction]:
         """Make transactions. They take effect in order if they fit into one request."""
-        return cast("list[Transaction]", await _result(self.client.submit_many(requests, batch_size=1024)))
+        with IN_BACKGROUND.set(self.is_background):
+            return cast("list[Transaction]", await _result(self.client.submit_many(requests, batch_size=1024)))
 
     async def dry_run(self, requests: Sequence[TransactionRequest]) -> Sequence[Transaction]:
         return cast("Sequence[Transaction]", (await _result(self.client.dry_run(requests, read=LINEARIZABLE))).results)

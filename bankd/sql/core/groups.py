@@ -56,8 +56,6 @@ async def try_to_pay[S](sender: Sender[S], group: Sequence[Entry]) -> set[str]:
 
 
 async def _pay[S](sender: Sender[S], group: Sequence[Entry]) -> set[str]:
-    if not sender.bank.may_submit_many:
-        return set()
     # Stop at the first entry that has changed since it was read, or must wait. A later entry may need its money.
     sendable = set(await sender.entries.sendable_between(group[0].id, group[-1].id))
     ready = list(takewhile(sendable.__contains__, group))
