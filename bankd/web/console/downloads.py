@@ -12,13 +12,15 @@ import anyio.to_thread
 import attrs
 from starlette.datastructures import Headers
 from starlette.responses import Response
-from starlette.types import Send
+from starlette.types import Message, Send
 
 from bankd.base.text.currency_signs import SIGNS
 from bankd.base.text.spreadsheet import exactly_for_spreadsheet
 from bankd.errors import BankError
 
-STALL_S_MAX: Final = 60  # A download keeps its caller's client, and a worker has room for only so many.
+# A download keeps its caller's client, and a worker has room for only so many. A send waits until a good part of the
+# socket's buffer is free, which may be a megabyte. So the limit is long, for the sake of slow readers.
+STALL_S_MAX: Final = 300
 
 type Records = Iterable[Sequence[object]]
 
@@ -81,14 +83,17 @@ class StreamedCsv:
     async def stream(self, send: Send, *, with_body: bool) -> None:
         """Send the file. Raises DownloadFailed if it cannot be completed, or if its reader stalls."""
 
-        async def send_bytes(body: bytes) -> None:
+        async def send_in_time(message: Message) -> None:
             with anyio.move_on_after(STALL_S_MAX):
-                return await send({"type": "http.response.body", "body": body, "more_body": True})
-            raise DownloadFailed(f"a download has ended early: its reader took nothing for {STALL_S_MAX} seconds")
+                return await send(message)
+            raise DownloadFailed(f"a download has ended early: its reader took next to nothing for {STALL_S_MAX} s")
+
+        async def send_bytes(body: bytes) -> None:
+            await send_in_time({"type": "http.response.body", "body": body, "more_body": True})
 
         # nginx would otherwise read the whole file, however slow the browser is.
         headers = Headers(_headers(self.name_parts) | {"x-accel-buffering": "no"})
-        await send({"type": "http.response.start", "status": 200, "headers": headers.raw})
+        await send_in_time({"type": "http.response.start", "status": 200, "headers": headers.raw})
         try:
             if with_body:
                 await send_bytes(BOM_UTF8 + await _encode(self.first_records))
@@ -102,7 +107,7 @@ class StreamedCsv:
             cause = error if isinstance(error, BankError) else "an internal error"
             await send_bytes(await _encode([["ERROR", f"this file is incomplete, so download it again ({cause})"]]))
             raise DownloadFailed(f"a download has ended early: {error!r}") from error
-        await send({"type": "http.response.body"})
+        await send_in_time({"type": "http.response.body"})
 
 
 async def _encode(records: Records) -> bytes:

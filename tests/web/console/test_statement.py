@@ -378,7 +378,7 @@ async def test_a_download_ends_if_its_reader_stalls(monkeypatch):
             await anyio.sleep_forever()
 
     monkeypatch.setattr(downloads, "STALL_S_MAX", 0.01)
-    with pytest.raises(DownloadFailed, match="took nothing"):
+    with pytest.raises(DownloadFailed, match="took next to nothing"):
         await downloads.StreamedCsv(["name"], [], records()).stream(send, with_body=True)
 
 
