@@ -3,8 +3,9 @@
 import logging
 import threading
 from itertools import count, groupby
+from random import Random
 from types import SimpleNamespace
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 import pytest
 import sqlalchemy as sa
@@ -191,6 +192,39 @@ def test_resend_finds_an_unrecorded_group_in_a_backlog_or_sends_nothing(
     else:
         assert_differs(app, "sweep", "first had")
         assert log_entries(restored) == ""
+
+
+@once
+@pytest.mark.parametrize("older", ["unpaid", "sweep"])
+def test_resend_finds_an_unrecorded_group_behind_an_older_entry(app, ledger, restored, monkeypatch, older):
+    monkeypatch.setattr(groups, "GROUP_LEGS_MAX", 6)
+    monkeypatch.setattr(resending, "ORDERS_MAX", 2)
+    sweep = move("bob", "cy", up_to=True)
+    app.promise(older, sweep if older == "sweep" else move("ann", "bob", 50))
+    app.query("UPDATE bankd_outbox SET handler = 'unknown'")
+    promise(app, "abcdefghijkl")
+    die_after_paying_a_group(app)
+    app.query("UPDATE bankd_outbox SET handler = 'note' WHERE tx_id = 'sweep'")
+    assert (app.outbox.send("sweep") if older == "sweep" else app.pay("sweep", sweep)).legs[0].amount == 6
+    app.client = restored
+    assert (app.outbox.resend(), log_entries(restored)) == (1, "a b c d e f sweep")
+
+
+@once
+def test_resend_tries_a_pending_entry_with_a_lost_group_in_the_order_of_its_entries(app, ledger, restored):
+    random, names = Random(1), ["ann", "bob", "cy"]
+    for bank in ledger, restored:
+        bank.create_account("outside", initial_balance=100)
+    moves = [move(*random.sample(names, 2), random.randint(10, 120), up_to=random.random() < 0.3) for _ in range(20)]
+    promise(app, {f"t{number}": one for number, one in enumerate(moves)})
+    app.on("done", "fails", Mock(side_effect=RuntimeError))
+    app.promise("top-up", move("outside", "ann", 100), then="fails")
+    with pytest.raises(errors.BankError):
+        app.outbox.send("top-up")
+    app.outbox.flush()
+    app.client = restored
+    app.outbox.resend()
+    assert balances_of(restored) == balances_of(ledger)
 
 
 @pytest.mark.nightly

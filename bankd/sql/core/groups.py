@@ -6,17 +6,18 @@ so each gets the outcome that it would get alone.
 This is a fast path of `run` and `flush`: it records only payments. Refusals, id conflicts and failures are left to
 `Sender.finish`, which sends the same ids again, one at a time. So no error is decided or logged in two places.
 
-A crash can leave a whole group paid but unrecorded. The next worker begins with the oldest pending entries, and so
-records that group before it pays a later one. resending.py deals with a bank that is restored before then.
+A crash, or a failure of either store, can leave a whole group paid but unrecorded. The next worker begins with the
+oldest pending entries, and so records that group before it pays a later one. resending.py deals with a bank that is
+restored before then.
 """
 
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import suppress
 from itertools import takewhile
 from typing import Final
 
 from bankd.errors import BankError
 from bankd.sql.core import requests
+from bankd.sql.core.background import log
 from bankd.sql.core.database import FORMAT
 from bankd.sql.core.entries import Entry
 from bankd.sql.core.sender import Sender
@@ -50,9 +51,12 @@ def leading_group(entries: Iterable[Entry], may_try: Callable[[Entry], bool]) ->
 async def try_to_pay[S](sender: Sender[S], group: Sequence[Entry]) -> set[str]:
     """Pay a group, and return the ids that are now recorded as paid. The caller must finish the others singly."""
     # One entry may be at fault, for example with a missing permission or a locked row. It must not stop the others.
-    with suppress(BankError, *sender.entries.database.errors):
+    failures: tuple[type[Exception], ...] = (BankError, *sender.entries.database.errors)
+    try:
         return await _pay(sender, group)
-    return set()
+    except failures as error:
+        log.debug("the group from %s on has failed with %s, and is sent singly", group[0].tx_id, type(error).__name__)
+        return set()
 
 
 async def _pay[S](sender: Sender[S], group: Sequence[Entry]) -> set[str]:
