@@ -18,6 +18,7 @@ from bankd.client.core.pending import ClientCall
 from bankd.client.operations import Client, countdown, mode_of, run
 from bankd.client.results import Transfer, TransferRequest
 from bankd.client.sending.explanations import explain
+from bankd.client.sending.own_token import Writes, row_count
 from bankd.client.toolkit.argument_types import IntLike
 from bankd.client.toolkit.arguments import whole
 from bankd.client.transaction_results import Transaction, TransactionRequest
@@ -108,19 +109,24 @@ def _steps(client: Client, requests: Iterable[Request]) -> Iterator[tuple[Write,
     """
     first_row = 0
     for kind, group in groupby(requests, type):
-        of_kind: list[Any] = list(group)
+        # The group stays lazy, because a generator may change the legs or labels that it has yielded.
+        of_kind: Iterator[Any] = group
+        rows = 0
         try:
             if kind is TransactionRequest:
-                for transaction_batch in transactions.batches(of_kind, LEGS_MAX, client._driver.make_ids):
-                    yield transaction_batch.command, transaction_batch.call()
+                of_group: Iterable[Writes[Any]] = transactions.batches(of_kind, LEGS_MAX, client._driver.make_ids)
             elif kind is TransferRequest:
-                for batch in calls.batches(of_kind, LEGS_MAX, client._driver.make_ids):
-                    yield batch.command, batch.call()
+                of_group = calls.batches(of_kind, LEGS_MAX, client._driver.make_ids)
             elif kind is AccountRequest:
-                yield from [(one.command, one.call()) for one in openings(of_kind, client._driver.make_id)]
+                of_group = openings(of_kind, client._driver.make_id)
             else:
                 kinds = "a TransferRequest, a TransactionRequest or an AccountRequest"
                 raise TypeError(f"row {first_row} must be {kinds}, not {kind.__name__}")
+            for batch in of_group:
+                rows += row_count(batch)
+                yield batch.command, batch.call()
         except InvalidArgument as error:
-            raise with_row_number(error, first_row + int(error.metadata.get("row", 0))) from None
-        first_row += len(of_kind)
+            if "row" not in error.metadata:  # The caller's generator has raised it.
+                raise
+            raise with_row_number(error, first_row + int(error.metadata["row"])) from None
+        first_row += rows

@@ -52,3 +52,16 @@ def test_an_invalid_write_is_named_by_its_place_among_all(server, invalid):
     with SyncBankClient(server.address) as client, pytest.raises(errors.InvalidArgument) as caught:
         client.dry_run([*valid, invalid])
     assert (caught.value.metadata["row"], str(caught.value).count("row "), server.requests) == ("3", 1, [])
+
+
+def test_a_generator_may_change_the_legs_that_it_has_yielded(server):
+    def requests():
+        parts = []
+        for amount in 900, 900, 1:
+            parts[:] = [legs.transfer("payer", "payee", amount)]
+            yield TransactionRequest(parts)
+
+    with SyncBankClient(server.address) as client:
+        client.create_account("payer", initial_balance=1000)
+        client.create_account("payee")
+        assert [result.ok for result in client.dry_run(requests()).results] == [True, False, True]
