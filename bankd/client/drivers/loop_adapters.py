@@ -180,8 +180,11 @@ class Loop:
 
 def running_loop() -> Loop:
     """Return the loop that the caller runs in."""
-    trio = sys.modules.get("trio")  # a program that never imported trio does not run in it
-    return _trio_loop() if trio is not None and trio.lowlevel.in_trio_run() else _asyncio_loop()
+    if sys.modules.get("trio") is None:  # A program that never imported trio does not run in it.
+        return _asyncio_loop()
+    import trio  # This waits if another thread is still importing it.
+
+    return _trio_loop() if trio.lowlevel.in_trio_run() else _asyncio_loop()
 
 
 def _trio_loop() -> Loop:
