@@ -13,6 +13,7 @@ from bankd.base.text.times import local_rfc3339
 from bankd.base.text.units import format_money
 from bankd.client import Account, StatementLine
 from bankd.client.toolkit.answers import late_openings_warning
+from bankd.client.toolkit.arguments import moment
 from bankd.client.toolkit.periods import period_of, time_zone
 from bankd.client.toolkit.statement_cursor import Position, StatementCursor
 from bankd.web.console.days import Days, as_of_text
@@ -51,7 +52,7 @@ def _read_position(text: str, days: Days) -> Position:
     if (match := _PAGE.fullmatch(text)) is not None:
         with suppress(ValueError):
             day = date.fromisoformat(match["day"]) if match["day"] else days.first
-            return Position(day, int(match["time_ns"] or 0), int(match["skip"]))
+            return Position(day, moment("page", int(match["time_ns"] or 0)), int(match["skip"]))
     raise ValueError("the address names no page of a statement (check that you copied all of it)")
 
 

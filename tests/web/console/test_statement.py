@@ -303,10 +303,12 @@ def test_the_pages_of_a_short_statement_need_no_turnover_of_the_bank(folder, row
         assert figures_of(follow(web, page, "Show more")) == [20, 0, 20, 40]
 
 
-@pytest.mark.parametrize("page", ["x", "-1", "100000", "0_2020-11-31_0", "0_2020-12-01_0", "0_2020-11-02"])
+@pytest.mark.parametrize(
+    "page", ["x", "-1", "100000", "0_2020-11-31_0", "0_2020-12-01_0", "0_2020-11-02", "0_2020-11-02_160430001"]
+)
 def test_an_address_with_an_invalid_page_is_refused(folder, page):
     with console(folder, **READERS) as web:
-        read(web, "/statement", 422, id="plain", page=page, **{"from": "2020-11-01"})
+        assert "nanoseconds" not in read(web, "/statement", 422, id="plain", page=page, **{"from": "2020-11-01"})
 
 
 async def download(folder, on_body, method="GET"):
