@@ -268,7 +268,7 @@ def run(example, random):
                 orders.append(example.order(random, number))
             with ExitStack() as stack, suppress(errors.TransferRefused, errors.InvalidArgument, Killed):
                 if step == "crash":
-                    stack.enter_context(patch.object(Sender, random.choice(["_submit", "record"]), side_effect=Killed))
+                    stack.enter_context(patch.object(Sender, random.choice(["submit", "record"]), side_effect=Killed))
                 (random.choice(orders) if step == "retry" else orders[-1])()
         else:
             before = {row.tx_id for row in example.paid("")}

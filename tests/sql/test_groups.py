@@ -10,7 +10,7 @@ from unittest.mock import Mock, patch
 import pytest
 import sqlalchemy as sa
 
-from bankd import Prefix, errors, legs
+from bankd import NO_FLOOR, Prefix, errors, legs
 from bankd.sql import calls
 from bankd.sql.core import groups, marks, resending, worker
 from bankd.sql.core.bank import Bank
@@ -225,6 +225,33 @@ def test_resend_tries_a_pending_entry_with_a_lost_group_in_the_order_of_its_entr
     app.client = restored
     app.outbox.resend()
     assert balances_of(restored) == balances_of(ledger)
+
+
+@once
+def test_resend_leaves_out_the_entries_of_an_unrecorded_group_that_the_lost_bank_has_refused(app, ledger, restored):
+    for bank in ledger, restored:
+        bank.submit([legs.open("gym"), legs.open("owner"), legs.open("cards", floor=NO_FLOOR)])
+    promise(app, {"x": move("bob", "gym", 30), "a": move("ann", "gym", 30), "b": move("ann", "gym", 30)})
+    die_after_paying_a_group(app)
+    for tx_id, payment in {
+        "top-up": ("cards", "bob", 40),
+        "payout": ("gym", "owner", 60),
+        "buy": ("bob", "cy", 40),
+    }.items():
+        app.pay(tx_id, move(*payment))
+    app.client = restored
+    assert (app.outbox.resend(), app.outbox.flush(), app.states()["x"]) == (3, True, "refused")
+    assert balances_of(restored) == balances_of(ledger)
+
+
+@once
+def test_refusal_is_explained_and_recorded_with_the_payments_of_its_group(app, ledger, monkeypatch):
+    ledger.update_account("cy", state="no-credits")
+    promise(app, {"r": move("ann", "cy"), "a": move("ann", "bob")})
+    monkeypatch.setattr(worker, "try_to_finish", None)
+    assert (app.outbox.flush(), app.states()) == (True, {"r": "refused", "a": "done"})
+    with pytest.raises(errors.AccountFrozen, match="cy allowed no credits"):
+        app.outbox.send("r")
 
 
 @pytest.mark.nightly

@@ -3,8 +3,9 @@
 A *group* goes through the three steps of sender.py together. The bank decides the transactions of a request in order,
 so each gets the outcome that it would get alone.
 
-This is a fast path of `run` and `flush`: it records only payments. Refusals, id conflicts and failures are left to
-`Sender.finish`, which sends the same ids again, one at a time. So no error is decided or logged in two places.
+This is a fast path of `run` and `flush`. It records payments and refusals, all or none: a refusal that stayed pending
+could be paid after a restore, with the money of a later entry. Id conflicts and failures are left to `Sender.finish`,
+which sends the same ids again, one at a time.
 
 A crash, or a failure of either store, can leave a whole group paid but unrecorded. The next worker begins with the
 oldest pending entries, and so records that group before it pays a later one. resending.py deals with a bank that is
@@ -15,12 +16,12 @@ from collections.abc import Callable, Iterable, Sequence
 from itertools import takewhile
 from typing import Final
 
-from bankd.errors import BankError
+from bankd.errors import BankError, TransferRefused
 from bankd.sql.core import requests
 from bankd.sql.core.background import log
 from bankd.sql.core.database import FORMAT
 from bankd.sql.core.entries import Entry
-from bankd.sql.core.sender import Sender
+from bankd.sql.core.sender import Outcome, Sender, log_unawaited
 
 # A group must fit into one request, because only that keeps its order. It must also fit into `resending.BATCH_LEGS`,
 # and stay well below `resending.UNRECORDED_MAX`.
@@ -49,7 +50,7 @@ def leading_group(entries: Iterable[Entry], may_try: Callable[[Entry], bool]) ->
 
 
 async def try_to_pay[S](sender: Sender[S], group: Sequence[Entry]) -> set[str]:
-    """Pay a group, and return the ids that are now recorded as paid. The caller must finish the others singly."""
+    """Pay a group, and return the ids that are now recorded. The caller must finish the others singly."""
     # One entry may be at fault, for example with a missing permission or a locked row. It must not stop the others.
     failures: tuple[type[Exception], ...] = (BankError, *sender.entries.database.errors)
     try:
@@ -69,9 +70,17 @@ async def _pay[S](sender: Sender[S], group: Sequence[Entry]) -> set[str]:
         sender.require_own(entry)
     await sender.require_last_payment(await sender.entries.last_payment())
     results = await sender.bank.submit_many([requests.decode(entry) for entry in ready])
-    recorded = set()
+    outcomes: dict[Entry, Outcome] = {}
+    for entry, result in zip(ready, results, strict=True):
+        if result.ok:
+            outcomes[entry] = result
+        elif isinstance(result.error, TransferRefused) and result.index:  # The bank has recorded the refusal.
+            outcomes[entry] = await sender.submit(entry)  # Only the answer to a single write explains its refusal.
     async with sender.entries.limited_transaction() as session:
-        for entry, result in zip(ready, results, strict=True):
-            if result.ok and await sender.record(entry, result, session) is not None:
-                recorded.add(entry.tx_id)
-    return recorded
+        recorded = {
+            one: await sender.record(one, outcome, session, is_awaited=False) for one, outcome in outcomes.items()
+        }
+    for entry, outcome in recorded.items():
+        if isinstance(outcome, BankError):
+            log_unawaited(entry, outcome)
+    return {entry.tx_id for entry, outcome in recorded.items() if outcome is not None}

@@ -105,13 +105,13 @@ async def flush[S](
     while True:
         batch = await sender.entries.pending_after(after)
         group_end = 0  # the position in `batch` after the last group
-        paid: set[str] = set()  # the ids that were recorded with that group
+        recorded: set[str] = set()  # the ids that were recorded with that group
         for position, entry in enumerate(batch):
             group = groups.leading_group(batch[position:], may_try) if position >= group_end else []
             if len(group) > 1 and may_try(entry):  # The watchdog names the entry that was asked about last.
                 group_end = position + len(group)
-                paid = await groups.try_to_pay(sender, group)
-            if entry.tx_id in paid:
+                recorded = await groups.try_to_pay(sender, group)
+            if entry.tx_id in recorded:
                 continue
             if may_try(entry):
                 with suppress(Postponed):
