@@ -245,6 +245,23 @@ def test_resend_leaves_out_the_entries_of_an_unrecorded_group_that_the_lost_bank
 
 
 @once
+def test_resend_keeps_an_entry_of_an_unrecorded_group_if_a_later_payment_needs_another_one(app, ledger, restored):
+    for bank in ledger, restored:
+        bank.submit([legs.open("gym"), legs.open("owner"), *move("ann", "bob", 30)])
+    promise(app, {"a": move("bob", "gym", 30), "b": move("ann", "gym", 30)})
+    die_after_paying_a_group(app)
+    promise(app, {"c": move("ann", "gym", 30)})
+    app.pay("payout", move("gym", "owner", 60))
+    app.on("done", "fails", Mock(side_effect=RuntimeError))
+    app.promise("top-up", move("ann", "bob", 10), then="fails")
+    with pytest.raises(errors.BankError):
+        app.outbox.send("top-up")
+    app.pay("buy", move("bob", "owner", 10))
+    app.client = restored
+    assert (app.outbox.resend(), balances_of(restored)) == (2, balances_of(ledger))
+
+
+@once
 def test_refusal_is_explained_and_recorded_with_the_payments_of_its_group(app, ledger, monkeypatch):
     ledger.update_account("cy", state="no-credits")
     promise(app, {"r": move("ann", "cy"), "a": move("ann", "bob")})

@@ -42,7 +42,7 @@ from bankd.types import BALANCE_MAX, LEGS_MAX
 # Each dry run of a plan repeats all earlier payments (`_Plan`), which could take quadratic time. So a plan has a budget
 # of REPEATS_MIN transactions, plus REPEATS_EACH_MAX for each lost payment.
 REPEATS_EACH_MAX: Final = 10
-REPEATS_MIN: Final = 20_000
+REPEATS_MIN: Final = 50_000
 
 
 async def replay(run: Run, senders: Sequence[Sender[Any]]) -> Expiries | None:
