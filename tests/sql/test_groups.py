@@ -262,6 +262,19 @@ def test_resend_keeps_an_entry_of_an_unrecorded_group_if_a_later_payment_needs_a
 
 
 @once
+def test_resend_sends_no_pending_entry_that_its_dry_run_has_refused(app, ledger, restored):
+    for bank in ledger, restored:
+        bank.create_account("owner")
+    steps = {"a": ("ann", "cy", 30), "b": ("cy", "bob", 10), "c": ("bob", "cy", 10), "d": ("cy", "bob", 30)}
+    promise(app, {tx_id: move(*step) for tx_id, step in steps.items()})
+    die_after_paying_a_group(app)
+    promise(app, {"unsent": move("bob", "ann", 30)})
+    app.pay("out", move("bob", "owner", 30))
+    app.client = restored
+    assert (app.outbox.resend(), balances_of(restored)) == (1, balances_of(ledger))
+
+
+@once
 def test_refusal_is_explained_and_recorded_with_the_payments_of_its_group(app, ledger, monkeypatch):
     ledger.update_account("cy", state="no-credits")
     promise(app, {"r": move("ann", "cy"), "a": move("ann", "bob")})
