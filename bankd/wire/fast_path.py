@@ -273,8 +273,9 @@ def encode_checked_transaction(tx_id: str, legs: Sequence[Leg], notes: Values = 
     fields = b""
     for leg in legs:
         fields += _leg_field(leg.kind, leg.source, leg.target, leg.amount, leg.values)
-    for name, text in notes.items():
-        fields += _note_field(name, text)
+    for name in NOTES if notes else ():  # in the order of their field numbers, as protobuf writes them
+        if name in notes:
+            fields += _note_field(name, notes[name])
     return _transaction_field(tx_id, fields)
 
 
