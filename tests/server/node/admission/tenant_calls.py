@@ -194,6 +194,7 @@ def _reads(t):
         (Method.LIST_TRANSFERS, {**of("a:2"), **unused}, "mixed#1"),
         (Method.LIST_TRANSFERS, {**of("a:2"), "with_packed_rows": True}, "mixed#1"),
         (Method.LIST_TRANSFERS, {**of("a:2"), "totals": [7], "only_refunded": True}, "index"),
+        (Method.LIST_TRANSFERS, {**of("a:2"), "only_day": "2026-11-30"}, "mixed#1"),
         (Method.LIST_CHANGES, {**of("a:2"), "after": "0", "limit": 2, "with_packed_rows": True}, "mixed#1"),
         (Method.LIST_TRANSFERS, {"reference": "r"}, DENIED),
         (Method.LIST_TRANSFERS, {"prefix": "a", "amount_min": 1, "amount_max": 10**6, "labels": {}}, "mixed#1"),
