@@ -33,7 +33,7 @@ class Office:
         self.random, self.server, self.bank, self.has_ids = random, server, bank, has_ids
         self.writes = 0  # that took effect in the last run
         self._moments_left = None
-        for name in ("submit", "submit_many", "transfer_columns"):
+        for name in ("submit", "submit_many", "transfer_many"):
             monkeypatch.setattr(SyncBankClient, name, self._mortal(getattr(SyncBankClient, name)))
 
     def _mortal(self, write):

@@ -28,7 +28,7 @@ def words(cluster, file):
     return ["batch", str(file), *flags.split()]
 
 
-@pytest.mark.parametrize("call", ["dry_run", "submit", "transfer_columns"])
+@pytest.mark.parametrize("call", ["dry_run", "submit", "transfer_many"])
 def test_leader_dies_before_the_dry_run_the_record_or_the_rows(cluster, tmp_path, monkeypatch, call):
     real, leader = getattr(SyncBankClient, call), cluster.nodes[cluster.wait_leader()]
 
