@@ -24,7 +24,7 @@ from bankd.embedded import forks
 from bankd.embedded.acknowledged import Acknowledged
 from bankd.embedded.environment import FolderDisk
 from bankd.embedded.folder_socket import why_no_socket
-from bankd.errors import DataDirForeign, DataDirLocked, DataDirUnusable, DiskFailed
+from bankd.errors import BankError, DataDirForeign, DataDirLocked, DataDirUnusable, DiskFailed
 from bankd.storage.fetched_data_dir import coming_identity
 from bankd.storage.files.disk import OsDisk
 from bankd.storage.files.file_names import LOCK, META, SERVER, WAL
@@ -204,6 +204,11 @@ def bank_is_gone(folder: Path) -> DataDirForeign:
         f"the bank that this process has opened is no longer in {folder}: the folder was deleted, moved or replaced "
         "(put it back, or open the folder again to use what is there now)"
     )
+
+
+def has_lost_bank(error: Exception | None) -> bool:
+    """Return whether a call has failed with `bank_is_gone` or `bank_is_older`, so that only a new opening helps."""
+    return isinstance(error, BankError) and error.reason == DataDirForeign.reason
 
 
 def bank_is_older(folder: Path) -> DataDirForeign:
