@@ -61,7 +61,7 @@ async def _send_in_background[T](client: Client, row: BatchRow[T], limit_s: floa
     if (refusal := batch.validate()) is not None:
         raise InvalidArgument(refusal)
     try:
-        return (await run(client, batch.call()._replace(flags=FLAG_BACKGROUND), limit_s))[0]
+        return (await run(client, _InBackground(cast("Writes[T]", batch)).call(), limit_s))[0]
     except InvalidArgument:
         raise
     except BankError as error:
