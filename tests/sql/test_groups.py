@@ -275,6 +275,25 @@ def test_resend_sends_no_pending_entry_that_its_dry_run_has_refused(app, ledger,
 
 
 @once
+def test_resend_uses_up_no_id_if_another_client_disturbs_its_search(app, ledger, restored):
+    promise(app, {"a": move("ann", "bob", 100), "z": move("cy", "ann", 1)})
+    die_after_paying_a_group(app)
+    app.pay("out", move("bob", "cy", 100))
+    app.client, shorten = restored, resending._without_unneeded_pending
+
+    async def shorten_while_ann_lacks_money(dry_run, order):
+        restored.transfer("ann", "cy", 1)
+        shorter = await shorten(dry_run, order)
+        restored.transfer("cy", "ann", 1)
+        return shorter
+
+    disturbed = patch.object(resending, "_without_unneeded_pending", shorten_while_ann_lacks_money)
+    with disturbed, pytest.raises(errors.BankError, match="out cannot be resent"):
+        app.outbox.resend()
+    assert (app.outbox.resend(), restored.get_transaction("out").ok) == (1, True)
+
+
+@once
 def test_refusal_is_explained_and_recorded_with_the_payments_of_its_group(app, ledger, monkeypatch):
     ledger.update_account("cy", state="no-credits")
     promise(app, {"r": move("ann", "cy"), "a": move("ann", "bob")})
