@@ -2,7 +2,6 @@
 
 import shutil
 import socket
-import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -76,30 +75,6 @@ def test_workers_that_wait_and_start_together_on_the_old_machine_get_the_restore
     with opened(folder, in_folder) as bank:
         assert bank.get_balance("bob").balance == 6
     assert states(in_folder) == ["superseded", "current"]
-
-
-@pytest.mark.faults
-def test_worker_whose_folder_another_one_replaces_while_it_opens_gets_the_restored_bank(
-    folder, in_folder, restored, monkeypatch
-):
-    run(restored, in_folder)
-    start, has_found_the_old_bank, is_replaced = backup.FolderBackup.start, threading.Event(), threading.Event()
-    late = []
-
-    def start_in_turn(self):
-        if threading.current_thread() is not threading.main_thread():
-            has_found_the_old_bank.set()
-            assert is_replaced.wait(GIVE_UP_S)
-        elif not late:
-            late.append(threads.submit(run, folder, in_folder, shared=True))
-            assert has_found_the_old_bank.wait(GIVE_UP_S)
-        start(self)
-
-    monkeypatch.setattr(backup.FolderBackup, "start", start_in_turn)
-    with ThreadPoolExecutor(1) as threads, opened(folder, in_folder, shared=True) as bank:
-        is_replaced.set()
-        late[0].result(GIVE_UP_S / 2)  # It does not wait for a check that cannot succeed.
-        assert bank.get_balance("bob").balance == 3
 
 
 @pytest.mark.slow

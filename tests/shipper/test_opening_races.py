@@ -1,0 +1,136 @@
+"""A worker opens an outdated folder while another one replaces it by the restored bank."""
+
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from bankd.backup import Archive
+from bankd.embedded.backup import FolderBackup
+from bankd.embedded.fetching import Fetcher
+from bankd.embedded.shipping import Shipping
+from bankd.errors import Unavailable
+from bankd.shipper.bases import INSTANCE_OBJECTS
+from bankd.storage import fetched_data_dir
+from tests.shipper.harness import opened, pay, run
+from tests.waiting import GIVE_UP_S
+
+pytestmark = [pytest.mark.usefixtures("patience"), pytest.mark.faults]
+
+
+class LateWorker:
+    """Finds the old bank in the main thread's first opening, and is then held up. It pays once."""
+
+    def __init__(self, folder, archive, monkeypatch, threads):
+        self._monkeypatch, self._is_held_up, self.may_go_on = monkeypatch, threading.Event(), threading.Event()
+        self._paid = None
+        start = FolderBackup.start
+
+        def start_after_the_worker(backup):
+            if self._paid is None and threading.current_thread() is threading.main_thread():
+                self._paid = threads.submit(run, folder, archive, shared=True)
+                assert self._is_held_up.wait(GIVE_UP_S)
+            start(backup)
+
+        monkeypatch.setattr(FolderBackup, "start", start_after_the_worker)
+
+    def hold_up(self, owner, name, *, after=False):
+        step = getattr(owner, name)
+
+        def held_up(*arguments):
+            if after:
+                step(*arguments)
+            if threading.current_thread().name.startswith("late"):
+                self._is_held_up.set()
+                assert self.may_go_on.wait(GIVE_UP_S)
+            if not after:
+                step(*arguments)
+
+        self._monkeypatch.setattr(owner, name, held_up)
+
+    def finish(self):
+        self.may_go_on.set()
+        self._paid.result(GIVE_UP_S / 2)  # It does not wait for a check that cannot succeed.
+
+
+@pytest.fixture
+def restored(folder, in_folder):
+    """The folder of a bank that has replaced the one in `folder`. Each of the two has paid once."""
+    run(folder, in_folder)
+    Archive(in_folder).restore(folder.with_name("restored"))
+    run(folder.with_name("restored"), in_folder)
+    return folder.with_name("restored")
+
+
+@pytest.fixture
+def late(folder, in_folder, restored, monkeypatch):
+    with ThreadPoolExecutor(1, thread_name_prefix="late") as threads:
+        yield LateWorker(folder, in_folder, monkeypatch, threads)
+
+
+def pay_until_others_must_fetch(folder, archive):
+    with opened(folder, archive) as bank:
+        for _ in range(INSTANCE_OBJECTS + 30):
+            pay(bank)
+    run(folder, archive)
+    return INSTANCE_OBJECTS + 31
+
+
+@pytest.mark.parametrize("is_refused", [False, True], ids=["before its check", "after its refusal"])
+def test_worker_that_has_found_the_old_bank_gets_the_new_one(folder, in_folder, late, is_refused):
+    late.hold_up(*(Shipping, "stop") if is_refused else (FolderBackup, "start"), after=is_refused)
+    with opened(folder, in_folder, shared=True) as bank:
+        late.finish()
+        assert bank.get_balance("bob").balance == 3
+
+
+def test_worker_that_checks_a_half_replaced_folder_gets_the_new_bank(folder, in_folder, late, monkeypatch):
+    finish, stop, is_refused = fetched_data_dir.finish_installing, Shipping.stop, threading.Event()
+
+    def finish_after_the_refusal(*arguments):
+        monkeypatch.setattr(Shipping, "stop", lambda shipping: (stop(shipping), is_refused.set()))
+        late.may_go_on.set()
+        assert is_refused.wait(GIVE_UP_S)
+        finish(*arguments)
+
+    late.hold_up(FolderBackup, "start")
+    monkeypatch.setattr(fetched_data_dir, "finish_installing", finish_after_the_refusal)
+    with opened(folder, in_folder, shared=True) as bank:
+        late.finish()
+        assert bank.get_balance("bob").balance == 3
+
+
+def test_worker_opens_a_replaced_folder_that_is_outdated_again(folder, in_folder, restored, late):
+    late.hold_up(FolderBackup, "start")
+    run(folder, in_folder, shared=True)
+    paid = pay_until_others_must_fetch(restored, in_folder)
+    late.finish()
+    with opened(folder, in_folder) as bank:
+        assert bank.get_balance("bob").balance == 4 + paid
+
+
+def test_copy_that_is_outdated_before_it_is_installed_opens(folder, in_folder, restored, monkeypatch):
+    install, paid = Fetcher.install, []
+
+    def install_late(*arguments):
+        paid.append(pay_until_others_must_fetch(restored, in_folder))
+        install(*arguments)
+
+    monkeypatch.setattr(Fetcher, "install", install_late)
+    with opened(folder, in_folder) as bank:
+        assert bank.get_balance("bob").balance == 2 + sum(paid)
+
+
+def test_folder_that_is_moved_away_during_the_opening_is_not_made_again(folder, in_folder, monkeypatch):
+    run(folder, in_folder)
+    start = FolderBackup.start
+
+    def start_without_a_folder(backup):
+        backup._node._stop_hosting().wait_ended()  # as if another process had been the host, and had exited
+        folder.rename(folder.with_name("moved"))
+        start(backup)
+
+    monkeypatch.setattr(FolderBackup, "start", start_without_a_folder)
+    with pytest.raises(Unavailable, match="deleted, moved or replaced"):
+        opened(folder, in_folder, shared=True)
+    assert not folder.exists()
