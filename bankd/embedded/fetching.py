@@ -119,7 +119,8 @@ def replace_running_bank(
         except _MayBePaying:
             return  # The shipper's next comparison refuses the bank.
         if not is_same_cluster:
-            raise _replaced(f"{catalog.store.location} holds a restored bank (open this folder again)")
+            advice = "open this folder again; if it has never had an account, delete it first"
+            raise _replaced(f"{catalog.store.location} holds a restored bank ({advice})")
         fetcher.may_discard = False
         while True:  # The node restarts without an answer, and its next start refuses the call.
             require_wanted()

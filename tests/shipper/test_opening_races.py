@@ -121,6 +121,20 @@ def test_copy_that_is_outdated_before_it_is_installed_opens(folder, in_folder, r
         assert bank.get_balance("bob").balance == 2 + sum(paid)
 
 
+def test_copy_that_another_restore_has_replaced_is_replaced_too(folder, in_folder, restored, monkeypatch):
+    install = Fetcher.install
+
+    def install_late(*arguments):
+        monkeypatch.setattr(Fetcher, "install", install)
+        Archive(in_folder).restore(folder.with_name("third"))
+        run(folder.with_name("third"), in_folder)
+        install(*arguments)
+
+    monkeypatch.setattr(Fetcher, "install", install_late)
+    with opened(folder, in_folder) as bank:
+        assert bank.get_balance("bob").balance == 3
+
+
 def test_folder_that_is_moved_away_during_the_opening_is_not_made_again(folder, in_folder, monkeypatch):
     run(folder, in_folder)
     start = FolderBackup.start
