@@ -95,6 +95,7 @@ def check_pages(web, query, whole, between_clicks=lambda: None):
     joined, positions = lines_of(page), []
     assert figures_of(page) == expected_figures(whole)
     assert ("lack the opening balance" in page.text) == bool(whole.late_openings)
+    assert "These are later lines" not in page.text
     while more := [address for address, text in links(page) if text == "Show more"]:
         assert len(lines_of(page)) == statement.LINES
         assert f"{sum(bool(line.amount) for line in whole.lines)} entries in all" in page.text
@@ -103,6 +104,7 @@ def check_pages(web, query, whole, between_clicks=lambda: None):
         page = web.get(more[0])
         assert figures_of(page) == expected_figures(whole)
         assert lines_of(page)
+        assert "These are later lines" in page.text
         joined += lines_of(page)
         assert len(joined) <= len(whole.lines)
     assert joined == expected_lines(whole)
