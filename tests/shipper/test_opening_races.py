@@ -4,13 +4,16 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+import trio
 
+from bankd import open_bank_async
 from bankd.backup import Archive
 from bankd.embedded.backup import FolderBackup
 from bankd.embedded.fetching import Fetcher
 from bankd.embedded.shipping import Shipping
 from bankd.errors import Unavailable
 from bankd.shipper.bases import INSTANCE_OBJECTS
+from bankd.shipper.folder_notes import FolderNotes
 from bankd.storage import fetched_data_dir
 from tests.shipper.harness import opened, pay, run
 from tests.waiting import GIVE_UP_S
@@ -41,12 +44,15 @@ class LateWorker:
             if after:
                 step(*arguments)
             if threading.current_thread().name.startswith("late"):
-                self._is_held_up.set()
-                assert self.may_go_on.wait(GIVE_UP_S)
+                self.pause()
             if not after:
                 step(*arguments)
 
         self._monkeypatch.setattr(owner, name, held_up)
+
+    def pause(self):
+        self._is_held_up.set()
+        assert self.may_go_on.wait(GIVE_UP_S)
 
     def finish(self):
         self.may_go_on.set()
@@ -133,6 +139,61 @@ def test_copy_that_another_restore_has_replaced_is_replaced_too(folder, in_folde
     monkeypatch.setattr(Fetcher, "install", install_late)
     with opened(folder, in_folder) as bank:
         assert bank.get_balance("bob").balance == 3
+
+
+def test_late_refusal_of_the_old_bank_does_not_stop_the_new_one(folder, in_folder, late, monkeypatch):
+    note, compete, is_noted = FolderNotes.note_replacement, Shipping.compete_for_lock, threading.Event()
+    is_first = iter([True])
+
+    def note_late(*arguments):
+        if not next(is_first, False):
+            return note(*arguments)
+        late.pause()
+        note(*arguments)
+        return is_noted.set()
+
+    def compete_after_the_note(shipping):
+        late.may_go_on.set()
+        assert is_noted.wait(GIVE_UP_S)
+        compete(shipping)
+
+    monkeypatch.setattr(FolderNotes, "note_replacement", note_late)
+    monkeypatch.setattr(Shipping, "compete_for_lock", compete_after_the_note)
+    with opened(folder, in_folder, shared=True) as bank:
+        late.finish()
+        assert bank.get_balance("bob").balance == 3
+
+
+async def test_cancelled_opening_leaves_the_rest_to_the_next_one(folder, in_folder, restored, monkeypatch):
+    fetch, replace, ask = Fetcher.fetch_for_outdated, FolderBackup._replace_folder, FolderBackup._ask_former_archive
+    is_fetching, may_fetch = threading.Event(), threading.Event()
+    openings, finishers = [], []
+
+    def fetch_late(*arguments):
+        is_fetching.set()
+        assert may_fetch.wait(GIVE_UP_S)
+        fetch(*arguments)
+
+    def replace_in_turn(backup):
+        openings.append(threading.current_thread())
+        if len(openings) == 2:
+            may_fetch.set()
+        replace(backup)
+
+    def note_finisher(backup):
+        finishers.append(threading.current_thread())
+        ask(backup)
+
+    monkeypatch.setattr(Fetcher, "fetch_for_outdated", fetch_late)
+    monkeypatch.setattr(FolderBackup, "_replace_folder", replace_in_turn)
+    monkeypatch.setattr(FolderBackup, "_ask_former_archive", note_finisher)
+    bank = open_bank_async(folder, backup=in_folder, timeout_s=GIVE_UP_S)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(bank.open)
+        await trio.to_thread.run_sync(is_fetching.wait, GIVE_UP_S)
+        nursery.cancel_scope.cancel()
+    async with bank:
+        assert (finishers, (await bank.get_balance("bob")).balance) == (openings[1:], 2)
 
 
 def test_folder_that_is_moved_away_during_the_opening_is_not_made_again(folder, in_folder, monkeypatch):
