@@ -1,6 +1,7 @@
-"""A worker opens an outdated folder while another one replaces it by the restored bank."""
+"""An outdated folder is opened while another worker, a restore or its own shipper gets in the way."""
 
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -10,7 +11,7 @@ from bankd import open_bank_async
 from bankd.backup import Archive
 from bankd.embedded.backup import FolderBackup
 from bankd.embedded.fetching import Fetcher
-from bankd.embedded.shipping import Shipping
+from bankd.embedded.shipping import CONFIRMED_POLL_S, Shipping
 from bankd.errors import Unavailable
 from bankd.shipper.bases import INSTANCE_OBJECTS
 from bankd.shipper.folder_notes import FolderNotes
@@ -194,6 +195,17 @@ async def test_cancelled_opening_leaves_the_rest_to_the_next_one(folder, in_fold
         nursery.cancel_scope.cancel()
     async with bank:
         assert (finishers, (await bank.get_balance("bob")).balance) == (openings[1:], 2)
+
+
+def test_opening_that_waits_for_its_node_to_restart_logs_no_outage(folder, in_folder, monkeypatch, caplog):
+    run(folder, in_folder)
+    paid = pay_until_others_must_fetch(folder.with_name("other"), in_folder)
+    finish = fetched_data_dir.finish_installing
+    monkeypatch.setattr(
+        fetched_data_dir, "finish_installing", lambda *at: (time.sleep(2 * CONFIRMED_POLL_S), finish(*at))
+    )
+    with opened(folder, in_folder, shared=True) as bank:
+        assert (bank.get_balance("bob").balance, "bank_unavailable" in caplog.text) == (1 + paid, False)
 
 
 def test_folder_that_is_moved_away_during_the_opening_is_not_made_again(folder, in_folder, monkeypatch):

@@ -26,7 +26,7 @@ class Outages:
 
     def __init__(self, *, is_logged: bool = True) -> None:
         self.silences: dict[str, int] = {}  # how often the node at each address was found silent
-        self._is_logged = is_logged
+        self.is_logged = is_logged
         self._outage: dict[str, object] = {}  # has the key _CURRENT during an outage
         self._lacks_leader = False  # from a LEADERLESS refusal until a call that needs a leader is served
 
@@ -47,7 +47,7 @@ class Outages:
         """Log a warning, unless an outage is ongoing."""
         # `setdefault` is an atomic test-and-set: only the thread that stores its own object logs the warning.
         outage = object()
-        if self._is_logged and self._outage.setdefault(_CURRENT, outage) is outage:
+        if self.is_logged and self._outage.setdefault(_CURRENT, outage) is outage:
             _logger().warning("bank_unavailable why=%r", why)
 
     def refused(self, address: str, call: "ClientCall[Any]", refusal: Refusal) -> None:
