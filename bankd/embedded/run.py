@@ -41,7 +41,7 @@ from bankd.embedded.folder_socket import FolderListener, also_listening, dial
 from bankd.embedded.hosting import HostDisk, is_claimed
 from bankd.embedded.inbox import Inbox
 from bankd.embedded.memory_disk import MemoryDisk
-from bankd.errors import Code, NodeError, Refusal, Unavailable
+from bankd.errors import Code, DataDirLocked, NodeError, Refusal, Unavailable
 from bankd.server.node.io.environment import Environment
 from bankd.server.node.io.error_text import innermost, only_error
 from bankd.server.node.monitor.health import Health
@@ -263,7 +263,9 @@ class Run:
         except BaseException as error:
             failure = _cause_of(error)
         try:
-            if failure is not None and self.is_ready:  # Otherwise `wait_ready` raises it.
+            # While the node of a shared folder restarts, another process may take over. Calls then go there.
+            has_other_host = isinstance(self._disk, HostDisk) and isinstance(failure, DataDirLocked)
+            if failure is not None and self.is_ready and not has_other_host:  # Before it is ready, `wait_ready` raises.
                 bug = None if isinstance(failure, NodeError) else failure
                 log.error("bank_closed why=%r", _refusal_after_failure(failure).message, exc_info=bug)
         finally:

@@ -3,6 +3,7 @@
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from itertools import count
 
 import pytest
 import trio
@@ -11,11 +12,13 @@ from bankd import open_bank_async
 from bankd.backup import Archive
 from bankd.embedded.backup import FolderBackup
 from bankd.embedded.fetching import Fetcher
+from bankd.embedded.hosting import HostDisk, locked_error
 from bankd.embedded.shipping import CONFIRMED_POLL_S, Shipping
 from bankd.errors import Unavailable
 from bankd.shipper.bases import INSTANCE_OBJECTS
 from bankd.shipper.folder_notes import FolderNotes
 from bankd.storage import fetched_data_dir
+from bankd.storage.files.file_names import LOCK
 from tests.shipper.harness import opened, pay, run
 from tests.waiting import GIVE_UP_S
 
@@ -206,6 +209,23 @@ def test_opening_that_waits_for_its_node_to_restart_logs_no_outage(folder, in_fo
     )
     with opened(folder, in_folder, shared=True) as bank:
         assert (bank.get_balance("bob").balance, "bank_unavailable" in caplog.text) == (1 + paid, False)
+
+
+def test_host_that_loses_the_folder_while_it_restarts_logs_no_error(folder, in_folder, monkeypatch, caplog):
+    run(folder, in_folder)
+    paid = pay_until_others_must_fetch(folder.with_name("other"), in_folder)
+    lock, starts = HostDisk.lock, count(1)
+
+    def lock_unless_second(disk, directory):
+        if next(starts) == 2:
+            raise locked_error(directory, LOCK)
+        return lock(disk, directory)
+
+    monkeypatch.setattr(HostDisk, "lock", lock_unless_second)
+    with opened(folder, in_folder, shared=True) as bank:
+        pay(bank)
+        assert (bank.get_balance("bob").balance, next(starts) > 3) == (2 + paid, True)
+    assert "bank_closed" not in caplog.text
 
 
 def test_folder_that_is_moved_away_during_the_opening_is_not_made_again(folder, in_folder, monkeypatch):
