@@ -268,6 +268,8 @@ class Run:
             if failure is not None and self.is_ready and not has_other_host:  # Before it is ready, `wait_ready` raises.
                 bug = None if isinstance(failure, NodeError) else failure
                 log.error("bank_closed why=%r", _refusal_after_failure(failure).message, exc_info=bug)
+            elif has_other_host and self.is_ready and self._listens:
+                log.warning("port_closed why=%r", "another process has taken over the shared folder")
         finally:
             self._mark_ended(failure)
 

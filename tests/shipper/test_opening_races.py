@@ -19,6 +19,7 @@ from bankd.shipper.bases import INSTANCE_OBJECTS
 from bankd.shipper.folder_notes import FolderNotes
 from bankd.storage import fetched_data_dir
 from bankd.storage.files.file_names import LOCK
+from tests.embedded.helpers import free_address
 from tests.shipper.harness import opened, pay, run
 from tests.waiting import GIVE_UP_S
 
@@ -178,11 +179,11 @@ async def test_cancelled_opening_leaves_the_rest_to_the_next_one(folder, in_fold
         assert may_fetch.wait(GIVE_UP_S)
         fetch(*arguments)
 
-    def replace_in_turn(backup):
+    def replace_in_turn(backup, closings):
         openings.append(threading.current_thread())
         if len(openings) == 2:
             may_fetch.set()
-        replace(backup)
+        replace(backup, closings)
 
     def note_finisher(backup):
         finishers.append(threading.current_thread())
@@ -211,7 +212,10 @@ def test_opening_that_waits_for_its_node_to_restart_logs_no_outage(folder, in_fo
         assert (bank.get_balance("bob").balance, "bank_unavailable" in caplog.text) == (1 + paid, False)
 
 
-def test_host_that_loses_the_folder_while_it_restarts_logs_no_error(folder, in_folder, monkeypatch, caplog):
+@pytest.mark.parametrize("listens", [False, True])
+def test_host_that_loses_the_folder_while_it_restarts_logs_only_a_lost_port(
+    folder, in_folder, listens, monkeypatch, caplog
+):
     run(folder, in_folder)
     paid = pay_until_others_must_fetch(folder.with_name("other"), in_folder)
     lock, starts = HostDisk.lock, count(1)
@@ -222,10 +226,42 @@ def test_host_that_loses_the_folder_while_it_restarts_logs_no_error(folder, in_f
         return lock(disk, directory)
 
     monkeypatch.setattr(HostDisk, "lock", lock_unless_second)
-    with opened(folder, in_folder, shared=True) as bank:
+    with opened(folder, in_folder, shared=True, listen=free_address() if listens else None) as bank:
         pay(bank)
         assert (bank.get_balance("bob").balance, next(starts) > 3) == (2 + paid, True)
-    assert "bank_closed" not in caplog.text
+    assert ("bank_closed" in caplog.text, "port_closed" in caplog.text) == (False, listens)
+
+
+async def test_cancelled_opening_leaves_the_next_one_its_shipper(folder, in_folder, restored, monkeypatch):
+    fetch, wait_checked = Fetcher.fetch_for_outdated, FolderBackup.wait_checked
+    is_fetching, may_fetch, has_first_ended = threading.Event(), threading.Event(), threading.Event()
+    openings, has_shipper = count(1), []
+
+    def fetch_late(*arguments):
+        is_fetching.set()
+        assert may_fetch.wait(GIVE_UP_S)
+        fetch(*arguments)
+
+    def check_in_turn(backup):
+        if next(openings) == 2:
+            shipping = backup._shipping
+            may_fetch.set()
+            assert has_first_ended.wait(GIVE_UP_S)
+            has_shipper.append(backup._shipping is shipping)
+        try:
+            wait_checked(backup)
+        finally:
+            has_first_ended.set()
+
+    monkeypatch.setattr(Fetcher, "fetch_for_outdated", fetch_late)
+    monkeypatch.setattr(FolderBackup, "wait_checked", check_in_turn)
+    bank = open_bank_async(folder, backup=in_folder, timeout_s=GIVE_UP_S)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(bank.open)
+        await trio.to_thread.run_sync(is_fetching.wait, GIVE_UP_S)
+        nursery.cancel_scope.cancel()
+    async with bank:
+        assert (has_shipper, (await bank.get_balance("bob")).balance) == ([True], 2)
 
 
 def test_folder_that_is_moved_away_during_the_opening_is_not_made_again(folder, in_folder, monkeypatch):
