@@ -56,6 +56,7 @@ from bankd.storage.archive.timelines import Timeline, heads, newest_of, newest_t
 from bankd.storage.archive.together import together
 from bankd.storage.files.replaced_note import Replacement
 from bankd.storage.replica.jobs import Work, io_step
+from bankd.types import DEFAULT_CLUSTER
 
 PATIENCE_S: Final = 3.0  # how long another shipper gets to store the entries that the nodes have dropped
 
@@ -64,6 +65,10 @@ _CAUSES: Final = {
     "damage": "objects of the previous timeline are missing or damaged",
     "fork": "the previous timeline has another history, or may have one",
 }
+
+
+class RenamedCopy(ArchiveForeign):
+    """The folder was restored from this archive under another name. It does not open, not even for reading."""
 
 
 def require_same_bank(location: str, archived: Bank | None, own: FirstAccount | None) -> None:
@@ -143,6 +148,7 @@ class Joiner:
         if first_account is None:
             return None
         comparison = yield from self._compare()
+        yield from self._require_no_renamed_copy(comparison)
         self.way = yield from self._find_way(comparison)
         if self.way is not None:
             self.conflict, self.is_opening, self.instance = self.way.error, False, comparison.instance
@@ -164,6 +170,22 @@ class Joiner:
             yield from self.probe_once()
             yield from io_step(self._notes.note_archive)
         return comparison
+
+    def _require_no_renamed_copy(self, comparison: ArchiveComparison) -> Work[None]:
+        """Refuse a folder that was restored under another name, as for a rehearsal. It would replace the real bank.
+
+        A restore without a name gives the default one, which therefore says nothing.
+        """
+        newest = newest_of(comparison.timelines)
+        if self.is_kept or not comparison.folder or newest is None or comparison.generation <= newest.generation:
+            return
+        archived = "" if newest.origin is None else newest.origin.cluster
+        if archived and (own := (yield from io_step(self._notes.cluster))) not in ("", archived, DEFAULT_CLUSTER):
+            keep = f"bankctl --data {shell_word(comparison.folder)} backup keep {shell_word(comparison.archive)}"
+            raise RenamedCopy(
+                f"{comparison.archive} holds the backup of the bank {archived}, and this is a copy called {own} (open "
+                f"a copy without backup=, and with backup_wait=False; if it is to replace the real bank, run `{keep}`)"
+            )
 
     def _has_lost_first_race(self, page: LogPage) -> bool:
         """Return whether an instance was opened empty, and another one has begun the archive before it could."""
@@ -405,6 +427,7 @@ class Joiner:
             self._notes.site,
             has_restore_note=comparison.restore_note is not None,
             owner=owner,
+            cluster=(yield from io_step(self._notes.cluster)) if comparison.folder else "",
         )
         if not (yield from self._catalog.create(objects.origin_name(number), objects.encode(origin))):
             return None

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 from bankd.base.terminal.command_line import command
 from bankd.base.terminal.parameters import argument, option
+from bankd.types import DEFAULT_CLUSTER
 
 
 @command("init", examples=("init", "init --address 10.0.0.1,10.0.0.2,10.0.0.3"))
@@ -17,7 +18,7 @@ from bankd.base.terminal.parameters import argument, option
     "may be repeated",
 )
 @option("--tls", is_flag=True, help="require TLS and tokens on loopback, too")
-@option("--cluster", metavar="NAME", default="main", help="name of the cluster")
+@option("--cluster", metavar="NAME", default=DEFAULT_CLUSTER, help="name of the cluster")
 @option("--manual-begin", is_flag=True, help="wait for bankd begin even at a first start on loopback")
 def init(*, file: str | None, addresses: Sequence[str], tls: bool, cluster: str, manual_begin: bool) -> int:
     """Write new configuration files, with every key explained."""

@@ -34,9 +34,9 @@ from bankd.storage.files.file_names import (
 from bankd.storage.files.identity import Identity, restored_cluster_id
 from bankd.storage.imported_data_dir import require_no_import
 from bankd.storage.replica.start import cluster_id_of
+from bankd.types import DEFAULT_CLUSTER
 
-NODE_ID: Final = "n1"  # These two are the names that `bankd init` gives.
-CLUSTER: Final = "main"
+NODE_ID: Final = "n1"  # the name that `bankd init` gives
 _OUR_NAMES: Final = (META, PEERS, REFILL, WAL, SNAPSHOTS, HISTORY, NEXT, FORMER)  # how names in a data directory begin
 
 
@@ -86,7 +86,7 @@ def folder_config(path: Path, identity: Identity | None, given: Sequence[GivenVa
     """
     values = {item.key: item.value for item in given}
     node_id = values.get("node.id", NODE_ID if identity is None else identity.node_id)
-    cluster: dict[str, object] = {"name": CLUSTER if identity is None else identity.cluster}
+    cluster: dict[str, object] = {"name": DEFAULT_CLUSTER if identity is None else identity.cluster}
     joins = identity is None and bool(values.get("cluster.join"))
     if not joins and "cluster.bootstrap" not in values:
         _require_derivable_cluster_id(path, identity)
