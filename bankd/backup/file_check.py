@@ -52,10 +52,11 @@ class _Write(NamedTuple):
     name: str
 
 
-def last_state_of(location: str) -> Point | None:
+def last_state_of(location: str, subject: str, when_to_skip: str) -> Point | None:
     """Return the state that a restore from the archive would give, or None if it has no base yet.
 
-    Raises the archive's own error if that state is not known. The error then says how to restore the backup anyway.
+    Raises the archive's own error if that state is not known. The error then names the `subject` that
+    was to be compared, and says when to go on anyway.
     """
     try:
         with open_catalog(location) as catalog:
@@ -65,9 +66,8 @@ def last_state_of(location: str) -> Point | None:
         return None
     except (ArchiveDamaged, ArchiveForked, ArchiveUnreachable, ArchiveUnusable) as error:
         raise type(error)(
-            f"the backup may lack writes of the archive in cluster.backed_up, and cannot be compared with it: {error}; "
-            "nothing was made (if you have just extracted the file from that archive, or the archive is lost or new, "
-            f"add {SKIP_CHECK} to this command)"
+            f"{subject} may lack writes of the archive in cluster.backed_up, and cannot be compared with it: {error}; "
+            f"nothing was made (if {when_to_skip}, or the archive is lost or new, add {SKIP_CHECK} to this command)"
         ) from error
 
 

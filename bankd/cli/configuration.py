@@ -25,8 +25,7 @@ OTHER_CONFIG_ENDINGS: Final = ("cfg", "conf", "config", "ini", "json", "yaml", "
 
 _FILE: Final = argument("config_path", metavar="CONFIG", help="a TOML file; `bankd init` writes one")
 _FILE_OR_FOLDER: Final = _FILE.but(
-    help="a TOML file; `bankd init` writes one. Or the folder of a bank, which needs no file; an empty folder becomes "
-    "a new bank"
+    help="a TOML file; `bankd init` writes one. Or the folder of a bank, which needs no file"
 )
 _SET: Final = option(
     "--set", "overrides", metavar="KEY=VALUE", collect=tuple, help="override a key of the file; may be repeated"
@@ -55,11 +54,6 @@ def load_node(path: str, overrides: Sequence[str], *, or_new_folder: bool = Fals
     from bankd.server.node.folder import load_folder
 
     return load_folder(Path(path).absolute(), overrides=overrides, environ=os.environ)
-
-
-def config_file_of(path: str) -> Path | None:
-    """Return the path of the file CONFIG, or None if CONFIG is a folder."""
-    return None if os.path.isdir(path) else Path(path)
 
 
 def _looks_like_config_file(name: str) -> bool:

@@ -26,6 +26,7 @@ from typing import Final
 
 import attrs
 
+from bankd.backup.file_check import SKIP_CHECK, last_state_of
 from bankd.backup.new_cluster import base_index_after
 from bankd.base.config import Config
 from bankd.base.terminal.output import show, show_outcome, warn_ignored
@@ -109,6 +110,8 @@ def run(config: Config, *, give_up: str | None, dry_run: bool) -> int:
         show("\n".join(_warnings(survivor, path)))
         if dry_run:
             return Exit.OK
+        if config.cluster.backed_up:
+            require_archived_writes(survivor, config.cluster.backed_up)
         name = survivor.identity.cluster
         if give_up not in (None, name):
             warn_ignored(f"--give-up {give_up}", f"this cluster is called {name}")
@@ -193,6 +196,22 @@ def require_lost_quorum(survivor: Survivor, config: Config) -> None:
         raise SurvivorUnusable(
             f"the cluster still has a majority: {name} and {' '.join(sorted(answering))}, which answer "
             f"(start {name} with `bankd serve`; to give up the others, stop them first)"
+        )
+
+
+def require_archived_writes(survivor: Survivor, location: str) -> None:
+    """Raise SurvivorUnusable if the archive has a write beyond the survivor's log. Raises as `last_state_of` does."""
+    name = survivor.identity.node_id
+    end = last_state_of(location, name, f"`bankctl backup list` ends at index {survivor.last_index} or before")
+    if end is None or survivor.ledger.digest == end.last_write:
+        return
+    # Entries after the last write, such as those of elections, move no money.
+    write_index = end.stamp.index if end.stamp is not None and end.stamp.is_last else end.index
+    if write_index > survivor.last_index:
+        raise SurvivorUnusable(
+            f"{name} ends at entry {survivor.last_index}, and {location} has writes up to entry {write_index}, so the "
+            "new cluster could pay spent money again; nothing was changed (use a survivor that goes further, or "
+            f"restore the archive; to give up those writes, add {SKIP_CHECK} to this command)"
         )
 
 

@@ -77,7 +77,8 @@ def run_from_archive(archive: str, target: Target, config: Config, *, as_table: 
 
 def _comparison_with(backed_up: str, name: str) -> Check:
     """Return the check that the backup called `name` has all writes of the archive in `cluster.backed_up`, if any."""
-    end = last_state_of(backed_up) if backed_up else None
+    when_to_skip = "you have just extracted the file from that archive"
+    end = last_state_of(backed_up, "the backup", when_to_skip) if backed_up else None
     return no_check if end is None else partial(require_all_writes, backed_up, end, name)
 
 

@@ -10,6 +10,7 @@ from pathlib import Path
 import attrs
 import pytest
 
+from bankd import legs, open_bank
 from bankd.base.config import Config
 from bankd.base.terminal.terminal import NotConfirmed
 from bankd.cli.main import main
@@ -173,6 +174,21 @@ def test_nothing_is_done_without_confirmation(config, capsys):
     assert (
         main(["force-new-cluster", "--give-up", "other", str(Path(config.node.data_dir).parents[1] / "n1.toml")]) == 2
     )
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("payments", [0, 9])
+def test_survivor_that_ends_before_the_last_write_of_its_archive_is_refused(tmp_path, config, payments):
+    archive = str(tmp_path / "archive")
+    with open_bank(tmp_path / "others", backup=archive) as bank:
+        bank.submit([legs.open("ann", floor=-payments), legs.open("bob")])
+        for _ in range(payments):
+            bank.transfer("ann", "bob", 1)
+    config = attrs.evolve(config, cluster=attrs.evolve(config.cluster, backed_up=archive))
+    if payments:
+        refused(config, SurvivorUnusable, "ends at entry 8, and .* could pay spent money again")
+    else:
+        assert run(config, give_up="main", dry_run=False) == 0
 
 
 def test_directory_that_is_not_whole_is_refused(config):

@@ -25,6 +25,9 @@ def force_new_cluster(*, config_path: str, overrides: Sequence[str], dry_run: bo
     loss the directory holds either the old cluster or the new one. If the node set an old log aside, and that log is
     ahead of its current log, the command says so and prints its path.
 
+    If cluster.backed_up names an archive, it also refuses if that has later writes, or cannot be read. To go on anyway,
+    add --set cluster.backed_up=false.
+
     The old data stays in the folder `former-ID` of the data directory. Keep it until two other nodes have joined,
     because until then no node can repair this one. If its data is damaged in that time, put that folder in its place,
     and run the command again.

@@ -10,7 +10,6 @@ from bankd.base.terminal.parameters import option
 from bankd.cli.configuration import (
     CONFIG_OR_FOLDER,
     UNUSED_BY_NODES,
-    config_file_of,
     load_node,
     warn_of_unused_overrides,
 )
@@ -60,7 +59,7 @@ def serve(*, config_path: str, overrides: Sequence[str], shared: bool, no_backup
         return node_serve.run(
             config,
             serve_node,
-            config_file=config_file_of(config_path),
+            config_file=None if shared else Path(config_path),
             backup_wait=not no_backup_wait,
             reload_log=reload_log,
         )

@@ -20,6 +20,8 @@ from bankd.client import SyncBankClient
 from bankd.errors import BankError, Exit, NodeError, UsageError
 from bankd.recovery.recover import ca_of
 from bankd.server.node.start_note import SUFFIX, note_data, why_begin_is_needed
+from bankd.storage.archive.fetching import run_requests
+from bankd.storage.archive.location import open_catalog
 from bankd.storage.files.file_names import BEGIN, LOCK, META
 from bankd.types import Reason
 
@@ -52,12 +54,13 @@ def describe_first_start(config: Config, config_file: Path) -> str:
     return why and f"; the node begins no bank without `bankd begin`, because {why}"
 
 
-def run(config: Config, config_file: Path | None) -> int:
+def run(config: Config, config_file: Path) -> int:
     """Tell the node to begin, and wait until it has data.
 
     Raises:
       UsageError: the node is not in cluster.bootstrap.
-      NotBegun: the node does not run or uses another directory, the bank exists, or another node does not answer.
+      NotBegun: the node does not run or uses another directory, the bank exists on a node or in its archive, or
+        another node does not answer.
       NotNoted: the node has data already, and needs a note that cannot be written.
     """
     name = config.node.id
@@ -67,6 +70,8 @@ def run(config: Config, config_file: Path | None) -> int:
     if (path / META).exists():
         show_outcome(f"{name} has data already. {_note_existing_data(config, config_file)}")
         return Exit.OK
+    if config.cluster.backed_up:
+        _require_no_archived_bank(config.cluster.backed_up)
     try:
         last_error = _request_bootstrap(config, path)
     finally:
@@ -87,7 +92,24 @@ def run(config: Config, config_file: Path | None) -> int:
     return Exit.OK
 
 
-def _note_existing_data(config: Config, config_file: Path | None) -> str:
+def _require_no_archived_bank(location: str) -> None:
+    """Raise NotBegun if the archive holds a bank, whose nodes may have lost all their disks.
+
+    An archive that cannot be read passes, because nodes seldom have its keys.
+    """
+    try:
+        with open_catalog(location) as catalog:
+            archived = run_requests(catalog.bank())
+    except NodeError:
+        return
+    if archived is not None:
+        raise NotBegun(
+            f"{location} holds the backup of a bank, and a new, empty bank could make its payments again (to get that "
+            "bank back, see docs/operate/restore.md; for a new bank, name another archive in cluster.backed_up)"
+        )
+
+
+def _note_existing_data(config: Config, config_file: Path) -> str:
     """Write the note of a node that has data, and return a sentence that says what has changed."""
     before = _notes_beside(config_file)
     error = note_data(config, config_file)
@@ -101,9 +123,9 @@ def _note_existing_data(config: Config, config_file: Path | None) -> str:
     return outcome
 
 
-def _notes_beside(config_file: Path | None) -> set[Path]:
+def _notes_beside(config_file: Path) -> set[Path]:
     """Return the notes beside a configuration file, and beside its target if it is a symbolic link."""
-    folders = [] if config_file is None else [config_file.parent.resolve(), config_file.resolve().parent]
+    folders = [config_file.parent.resolve(), config_file.resolve().parent]
     return {note for folder in folders for note in folder.glob(f"*{SUFFIX}")}
 
 

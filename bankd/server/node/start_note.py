@@ -32,13 +32,15 @@ The node in this file's name has had data. If it starts with an empty data direc
 def why_begin_is_needed(config: Config, config_file: Path | None) -> str:
     """Return why this node may not begin a bank by itself, in words that follow "because", or "". Nothing is written.
 
-    `config_file` is None for `bankd serve FOLDER` and for an embedded bank, which only `cluster.manual_begin` stops.
+    `config_file` is None for an embedded or shared bank, which has no other members.
     """
     if config.cluster.manual_begin:
         return "cluster.manual_begin is set"
     if config_file is None:
         return ""
-    if not os.path.isfile(config_file):  # a pipe, or /dev/null with settings from flags and the environment
+    if not os.path.isfile(
+        config_file
+    ):  # a served folder, a pipe, or /dev/null with settings from flags and the environment
         return "it has no configuration file, beside which it could note that it has begun one"
     for note in _notes(config_file, config.node.id):
         if os.path.lexists(note):

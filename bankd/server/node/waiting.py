@@ -287,7 +287,7 @@ class EmptyNode:
 
 def _begin_command(config_file: Path | None, data_dir: Path) -> str:
     """Return the command to advise. It has only the name of the file or folder, because every caller may read it."""
-    if config_file is None:
+    if config_file is None or os.path.isdir(config_file):
         return shell_command("bankd begin", data_dir.name)
     if not os.path.isfile(config_file):  # A pipe has no name that could be used again.
         return "bankd begin"

@@ -73,7 +73,7 @@ class Host:
       memory: how much memory the process uses, and how much more it can get.
       reads: the newest cluster version that the node's release supports. A change takes effect at the next start.
       history_file_rows: how many transfers a history file has.
-      config_file: a real file, beside which the node notes that it has had data. Without one, it acts as a folder does.
+      config_file: a real file, beside which the node notes that it has had data. Without one, it begins a bank at once.
       may_fail: if true, a node that ends with an error does not fail the test. The error is in `failure`.
       close_fails_with: an exception that closing the log raises.
       serve_node: a function to run instead of `serve`. `start` waits until it has ended.

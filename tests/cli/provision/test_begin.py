@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from bankd import open_bank
 from bankd.base.config import load_config
 from bankd.cli.main import main
 from bankd.errors import Exit
@@ -128,12 +129,12 @@ def test_command_is_for_a_first_member(capsys):
 
 @pytest.mark.processes
 @pytest.mark.tools
-def test_systemd_is_told_that_a_waiting_node_has_started_so_that_the_command_can_follow(tmp_path, monkeypatch):
+def test_empty_folder_waits_for_the_command_and_tells_systemd_that_it_has_started(tmp_path, monkeypatch):
     monkeypatch.setattr("bankd.cli.provision.begin.PATIENCE_S", GIVE_UP_S)
     address = f"127.0.0.1:{free_ports(1)[0]}"
     folder = tmp_path / "bank"
     folder.mkdir()
-    words = [str(folder), "--set", f"listen.address={address}", "--set", "cluster.manual_begin=true"]
+    words = [str(folder), "--set", f"listen.address={address}"]
     node = Process("n1", ["serve", *words], folder, tmp_path / "log", address, ("env", f"NOTIFY_SOCKET={tmp_path}/s"))
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
         systemd.bind("s")
@@ -164,3 +165,14 @@ def test_command_says_so_if_the_node_at_the_address_has_another_data_directory(t
         assert main(["begin", "other.toml", "--set", f"node.data_dir={unused}"]) == Exit.UNAVAILABLE
     expected = f"NOT_BEGUN: the node at {address} already belongs to a cluster, but {unused} has no data"
     assert expected in " ".join(capsys.readouterr().err.split())
+
+
+@pytest.mark.slow
+def test_command_begins_no_bank_beside_the_archive_of_a_lost_one(tmp_path, capsys):
+    words = ["begin", "n1.toml", "--set", f"cluster.backed_up={tmp_path / 'archive'}"]
+    assert main(words) == Exit.UNAVAILABLE
+    assert ("no node runs" in capsys.readouterr().err, Path("archive").exists()) == (True, False)
+    with open_bank("lost", backup="archive") as bank:
+        bank.create_account("ann")
+    assert main(words) == Exit.UNAVAILABLE
+    assert "holds the backup of a bank" in capsys.readouterr().err

@@ -264,3 +264,14 @@ def test_rotation_that_fails_changes_nothing(capsys, text, message):
     assert main(["token", "rotate", "web", "--token-file", "in-use.token"]) != 0
     assert message in capsys.readouterr().err
     assert (FILE.read_text(), Path("in-use.token").read_text()) == (text, "old")
+
+
+def test_name_of_a_revoked_certificate_gets_no_rights_again(capsys):
+    for words in "add shop --no-token", "add web", "add last":
+        assert main(["token", *words.split(), "--role", "reader"]) == 0
+    for name in "shop", "web", "last":
+        assert main(["token", "revoke", name]) == 0
+    assert [main(["token", "add", name, "--role", "reader"]) for name in ("web", "sho", "shop")] == [0, 0, 2]
+    assert "delete the line '# revoked certificate: shop'" in capsys.readouterr().err
+    FILE.write_text(FILE.read_text().replace("# revoked certificate: shop", ""))
+    assert main(["token", "add", "shop", "--role", "reader"]) == 0
