@@ -9,7 +9,7 @@ from datetime import timedelta
 from itertools import chain, islice
 from typing import Any
 
-from bankctl.errors import CommandFailed, Failure
+from bankctl.errors import CommandFailed, Failure, usage
 from bankctl.ledger.causes import hold_fate
 from bankctl.ledger.currencies import read_amount
 from bankctl.ledger.outcomes import effect_on_hold, row_of
@@ -107,9 +107,9 @@ def capture_hold(context: CommandContext, **values: Any) -> Exit:
     captured again each time**, unless you give the capture an id with --tx-id. A capture is a payment: statements list
     it, and `bankctl reverse` returns it.
 
-    --beyond-hold is for a tip or a late settlement. It also pays after the hold has ended, so **it pays again each
-    time**, unless you give --tx-id.
+    --beyond-hold is for a tip or a late settlement. It also pays after the hold has ended, so it needs --tx-id.
     """
+    _require_id_beyond_hold(values["beyond_hold"], values["tx_id"])
     return send_leg(context, "hold capture", LegKind.CAPTURE, **values)
 
 
@@ -182,9 +182,10 @@ def settle(
 
     With --beyond-hold, AMOUNT may be more than is held, and the holds may have expired. The same accounts pay the
     excess in their order. With --force, the last one goes into debt if they have too little. With --force or with one
-    account, velocity limits count the excess as they do for `hold capture --beyond-hold`. After an expiry, **only
-    --tx-id prevents a second charge**.
+    account, velocity limits count the excess as they do for `hold capture --beyond-hold`. After an expiry, only
+    --tx-id prevents a second charge, so --beyond-hold needs it.
     """
+    _require_id_beyond_hold(options["beyond_hold"], tx_id)
     refuse_future_dates([options["value_date"]], allow_future_dates=allow_future_dates)
     with before_sending("transaction", tx_id):
         found = context.bank.get_transaction(reservation, timeout_s=context.left_s())
@@ -207,7 +208,7 @@ def settle(
                 raise
             reserved = money_of(first_hold, int(error.metadata["reserved"]))
             message = f"{reservation} reserved {reserved}, which is less than {money_of(first_hold, minor_units)}"
-            hint = "nothing was sent; to take the rest from the same accounts, add --beyond-hold"
+            hint = "nothing was sent; to take the rest from the same accounts, add --beyond-hold and --tx-id"
             raise CommandFailed(
                 Failure(Exit.USAGE, error.code, error.reason, message, hint, metadata=error.metadata)
             ) from None
@@ -301,3 +302,9 @@ def show_hold(context: CommandContext, *, hold: str, read: ReadMode) -> Exit:
         printer.raw("\n")
     printer.listing(Listing("rows", ROWS, rows, lambda one: str(one["line"]), head, is_wide=True))
     return Exit.REFUSED if found.state is HoldState.REFUSED else Exit.OK
+
+
+def _require_id_beyond_hold(beyond_hold: bool, tx_id: str | None) -> None:
+    if beyond_hold and tx_id is None:
+        message = "--beyond-hold also pays after the hold has ended, so the same command would pay again"
+        raise usage(message, "add --tx-id with an id for this payment")

@@ -29,7 +29,7 @@ def spend(context: CommandContext, *, tx_id: str | None, **values: Any) -> Exit:
     A closed or expired account gives nothing. The payment is one transaction, with a leg for each account.
 
     With --prefix, the account that expires first pays first, and those without an expiry follow in the order of their
-    ids. End the prefix with a separator, because ann also selects anna:paid. With --tx-id it is safe to run the same
+    ids. The prefix needs a separator at its end, or ann would select anna:paid. With --tx-id it is safe to run the same
     command again, even if the prefix selects other accounts by then.
     """
     arguments = read_payment(context, "spend", tx_id, **values)

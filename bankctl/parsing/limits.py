@@ -1,7 +1,7 @@
 """Read the values of --velocity, such as out/day=1000.00, and apply them to the limits that an account has.
 
 In such a value, `out/day=1000.00` caps the amount, `in/week=20x` the number of payments, and `@+09:00` moves the start
-of the period to that UTC offset.
+of the period to that UTC offset. Without `@`, a limit keeps its offset, and a new one has UTC.
 
 `printing.limits` writes limits in the same way.
 """
@@ -33,7 +33,7 @@ class TypedLimit(NamedTuple):
     key: tuple[str, str]  # its direction and its period, which no two limits of an account share
     amount: str | None  # still text, because its decimals depend on the account's currency
     count_max: int | None
-    utc_offset_minutes: int
+    utc_offset_minutes: int | None  # None keeps that of the present limit, whose count a change would reset
 
 
 class LimitChanges(NamedTuple):
@@ -44,12 +44,15 @@ class LimitChanges(NamedTuple):
 
     def applied_to(self, present: Iterable[Limit], read_amount: Callable[[str], int]) -> list[Limit]:
         """Return the `present` limits with these changes applied. `read_amount` converts a text to minor units."""
-        limits = {} if self.removes_others else {(limit.direction, limit.period): limit for limit in present}
+        before: dict[tuple[str, str], Limit] = {(limit.direction, limit.period): limit for limit in present}
+        limits = {} if self.removes_others else dict(before)
         for key, amount, count, offset in self.named:
             if amount is None and count is None:
                 limits.pop(key, None)
             else:
                 minor_units = None if amount is None else read_amount(amount)
+                if offset is None:
+                    offset = before[key].utc_offset_minutes if key in before else 0
                 limits[key] = Limit(*key, minor_units, count, offset)
         return [*limits.values()]
 
@@ -68,7 +71,7 @@ def parse_limit(text: str) -> TypedLimit | None:
     amount = check_balance(match["amount"]) if match["amount"] else None  # Like a balance, a limit may be 0.
     count = match["count"] or match["count_alone"]
     key = match["direction"], match["period"]
-    return TypedLimit(key, amount, int(count) if count else None, offset)
+    return TypedLimit(key, amount, int(count) if count else None, offset if match["sign"] else None)
 
 
 def to_limit_changes(given: Sequence[TypedLimit | None]) -> LimitChanges | None:

@@ -243,7 +243,7 @@ class LegMaker:
         return make(account, **(values | amounts)), currency
 
     def _change_limits(self, account: str, changes: LimitChanges, *, is_new: bool) -> list[Limit]:
-        present = () if is_new or changes.removes_others else self._present_limits(account)
+        present = () if is_new or not changes.named else self._present_limits(account)
         return read_limits(changes, present, lambda: self._currencies.of(account), command=self._command)
 
     def _present_limits(self, account: str) -> Sequence[Limit]:

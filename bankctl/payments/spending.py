@@ -9,6 +9,7 @@ from bankctl.parsing.slips import refuse_future_dates
 from bankctl.payments.sending import before_sending
 from bankctl.session.command_context import CommandContext
 from bankd.base.text.money_text import parse_amount, parse_money
+from bankd.base.text.prefixes import lacks_separator
 from bankd.client import AtMost, Prefix
 from bankd.types import Currency
 
@@ -53,10 +54,10 @@ def read_payment(
     if bool(from_) == bool(prefix):
         wrong = "takes --from or --prefix, not both" if prefix else "needs the accounts that pay"
         raise usage(f"{command} {wrong}", "give --from for each account, or --prefix for all whose id begins with it")
-    if prefix and prefix[-1].isalnum():
-        context.printer.warn(
-            f"--prefix {prefix} does not end with a separator, "
-            f"so it also selects accounts with a longer name, such as {prefix}x:paid"
+    if prefix and lacks_separator(prefix):
+        raise usage(
+            f"--prefix {prefix} ends in a letter or a digit, so it would also spend from {prefix}0",
+            f"end it with a separator, as in {prefix}:, or give --from for each account",
         )
     refuse_future_dates([options["value_date"]], allow_future_dates=allow_future_dates)
     currencies = Currencies(context)

@@ -32,12 +32,12 @@ from bankd.base.terminal.terminal import Progress
 from bankd.base.text.spreadsheet import for_spreadsheet
 from bankd.base.text.units import format_money
 from bankd.client import Payment, Reversal, UndoOutcome, UndoPlan, UndoResult
+from bankd.client.payments.undo import NAMED_MAX, describe_several_callers
 from bankd.errors import Exit, InvalidArgument, NotAllowed
 from bankd.types import PAYMENT_KINDS, LegKind
 
 RUN_AGAIN: Final = "run the same command again for the rest"
 ONE_CALLER: Final = "to undo only the payments of one caller, add --caller NAME"
-NAMED_MAX: Final = 10  # ids, callers or batches in a message
 # The kinds of legs that need no warning, because a reversal undoes them or because they have changed nothing.
 _UNDONE_OR_HARMLESS: Final = frozenset({*PAYMENT_KINDS, LegKind.HOLD, LegKind.EMPTY, LegKind.CHECK})
 
@@ -126,7 +126,7 @@ def reverse_selected(
     # A denied plan needs no confirmation, because `_send` raises NotAllowed for it and sends nothing.
     if plan.payments and not (dry_run or yes or plan.denied):
         ask_user(context, *_summary(plan.reversals), "A reversal cannot be reversed.")  # raises unless the user agrees
-    done = plan if dry_run else _send(context, plan)
+    done = plan if dry_run else _send(context, plan, allow_several=allow_several)
     mixed = [payment for payment in plan.left_out if _is_mixed(plan, payment)]
     # Besides these, a result's `left_out` has the payments that captured a part of a selected hold after the plan.
     left_out_by_run = done.left_out if isinstance(done, UndoResult) else ()
@@ -159,7 +159,7 @@ def _show(progress: Progress, stage: str, done: int, total: int) -> None:
         progress.show(stage)
 
 
-def _send(context: CommandContext, plan: UndoPlan) -> UndoResult:
+def _send(context: CommandContext, plan: UndoPlan, *, allow_several: bool) -> UndoResult:
     planned = len(plan.payments)
 
     def note_progress(count: int, unanswered: int) -> None:
@@ -169,7 +169,9 @@ def _send(context: CommandContext, plan: UndoPlan) -> UndoResult:
         progress.report("reversing", count, planned)
 
     with context.printer.progress() as progress:
-        return context.bank.undo(plan, timeout_s=context.left_s(), on_progress=note_progress)
+        return context.bank.undo(
+            plan, allow_several=allow_several, timeout_s=context.left_s(), on_progress=note_progress
+        )
 
 
 def _warning_of_outsider(plan: UndoPlan, prefix: str) -> str | None:
@@ -182,18 +184,9 @@ def _warning_of_outsider(plan: UndoPlan, prefix: str) -> str | None:
 
 
 def _several_callers(plan: UndoPlan) -> Iterator[tuple[str, str]]:
-    """Yield a message and a hint if several callers made the selected payments.
-
-    Labels and references cover the whole bank, so two tenants may have used the same one. Payments that are already
-    reversed count, too: after one tenant's undo, a second run would take back only the other tenant's payments.
-    """
-    counts = Counter(reversal.payment.transaction.caller for reversal in plan.reversals)
-    if len(counts) < 2:
-        return
-    largest_first = sorted(counts, key=lambda name: (-counts[name], name))
-    shares = [f"{counts[name]:,} by {name or 'a caller without a name'}" for name in largest_first[:NAMED_MAX]]
-    listed = ", ".join(shares) + (", ..." if len(counts) > NAMED_MAX else "")
-    yield f"{len(counts):,} callers made the selected payments: {listed}", ONE_CALLER
+    """Yield a message and a hint if several callers made the selected payments."""
+    if message := describe_several_callers(plan):
+        yield message, ONE_CALLER
 
 
 def _several_batches(plan: UndoPlan) -> Iterator[tuple[str, str]]:

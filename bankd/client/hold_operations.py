@@ -20,7 +20,7 @@ from bankd.client.operations import Client, countdown, id_of, id_or_new, mode_of
 from bankd.client.results import Transfer
 from bankd.client.sending.writes import send_row
 from bankd.client.toolkit.argument_types import IntLike, TextLike
-from bankd.client.toolkit.arguments import page_start
+from bankd.client.toolkit.arguments import page_start, require_id_beyond_hold
 from bankd.client.transaction_results import Transaction
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX
 from bankd.errors import HoldNotFound
@@ -142,7 +142,7 @@ class HoldOperations(Client, Protocol):
 
         With `beyond_hold`, the amount may be more than is held, and the hold may have ended. The result's `beyond` says
         how much no hold covered. That part passes the rules of `transfer`, whose errors then replace the first three
-        below. `legs.capture` has the details.
+        below. Only the id then prevents a second payment, so `tx_id` is required. `legs.capture` has the details.
 
         The capture has an id of its own, `tx_id`. A repeated call gets the first response, even after the hold has
         ended. `reverse` pays a capture back. The capture's row does not inherit the hold's memo, so pass the memo again
@@ -158,6 +158,7 @@ class HoldOperations(Client, Protocol):
           IdConflict: `tx_id` is recorded with other fields. That first outcome stands.
           OutcomeUnknown: no response came, and the money may have moved. Call again with the same `tx_id`.
         """
+        require_id_beyond_hold(beyond_hold, tx_id)
         if not isinstance(hold, Hold):
             hold, timeout_s = await _look_up(self, hold, timeout_s)
         leg = legs.capture(hold, amount, final=final, force=force, beyond_hold=beyond_hold)

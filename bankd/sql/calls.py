@@ -18,6 +18,7 @@ import attrs
 from bankd.client import Leg, Prefix, legs
 from bankd.client.core.arguments import EXPIRES_IN_DEFAULT, Never, lifetime
 from bankd.client.rules.refunds.arguments import LegsLike, PayerLike, Refund
+from bankd.client.rules.sources import check_prefix
 from bankd.client.toolkit.argument_types import IntLike, TextLike
 from bankd.client.toolkit.arguments import flag, money, text
 from bankd.sql.core.arguments import identifier
@@ -41,6 +42,7 @@ def spend(sources: Prefix, target: TextLike, amount: IntLike, *, currency: str =
         raise TypeError(f"sources must be a Prefix, not {type(sources).__name__} ({advice})")
     target, amount, currency = text("target", target), money("amount", amount), text("currency", currency)
     prefix = identifier("prefix", sources.prefix)
+    check_prefix(prefix)
     arguments = {"name": "spend", "prefix": prefix, "target": target, "amount": amount, "currency": currency}
     return Call(arguments, _sample(amount, target, currency))
 

@@ -16,11 +16,12 @@ import attrs
 from bankd.client import LINEARIZABLE, NO_FLOOR, Account, BankClient, Hold, legs
 from bankd.client.toolkit.arguments import text
 from bankd.client.toolkit.requests import check_transaction
+from bankd.core.labels import FROM_CLUSTER_LABEL
 from bankd.core.ledger.validation import refuse
 from bankd.errors import AccountNotFound, InvalidArgument
+from bankd.types import SETTLEMENT_PREFIX
 from bankd.values.json_result import json_result
 
-SETTLEMENT_PREFIX: Final = "settlement:"
 CLUSTERS_MAX: Final = 1000  # one transaction opens a cluster's settlement accounts of a currency
 ID_BYTES_MAX: Final = 100  # for a payment's id; with "#credit-" and the longest cluster name, that makes 128
 
@@ -55,7 +56,7 @@ class Payment:
     @property
     def labels(self) -> dict[str, str]:
         """The labels of the payment's rows. They store the whole payment in the hold, so a changed retry conflicts."""
-        return {"from": self.source, "to": self.target, "from_cluster": self.source_cluster}
+        return {"from": self.source, "to": self.target, FROM_CLUSTER_LABEL: self.source_cluster}
 
     @classmethod
     def of_hold(cls, hold: Hold, cluster: str) -> Self | None:

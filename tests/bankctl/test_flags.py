@@ -134,9 +134,9 @@ EFFECTS = {
     "hold create ann bob 99 [--force]": "99.00  forced",
     "hold capture h1 0.25 [--keep-open]": "still held 0.75",
     "hold capture h1 [--force]": "1.00  forced",
-    "hold capture h1 1.25 [--beyond-hold]": "0.25 beyond the hold",
-    "hold capture h9 1 --beyond-hold --to bob [--from ann]": "1.00 beyond the hold",
-    "hold capture h9 1 --beyond-hold --from ann [--to bob]": "1.00 beyond the hold",
+    "hold capture h1 1.25 [--beyond-hold] --tx-id tip": "0.25 beyond the hold",
+    "hold capture h9 1 --beyond-hold --to bob [--from ann] --tx-id tip": "1.00 beyond the hold",
+    "hold capture h9 1 --beyond-hold --from ann [--to bob] --tx-id tip": "1.00 beyond the hold",
     "hold extend h1 1 [--expires-in never]": "never expires",
     **{
         f"{write} [{flag} {value}]": seen
@@ -154,7 +154,7 @@ EFFECTS = {
         f"{command} bob 1 {flags}": seen
         for command in ("spend", "hold reserve")
         for flags, seen in (
-            *(("[--from ann]", "ann -> bob"), ("[--prefix a]", "ann -> bob")),
+            *(("[--from ann]", "ann -> bob"), ("[--prefix eve:]", "eve:paid -> bob")),
             ("--from ann [--at-most ann=2]", "at most 2.00"),
             ("--from ann [--currency JPY]", "CURRENCY_MISMATCH"),
         )
@@ -166,7 +166,7 @@ EFFECTS = {
     "transfer ann bob 1 [--to-ceiling]": "to the ceiling",
     "hold reserve --from ann bob 1 [--expires-in never]": "never expires",
     "hold settle h1 1 [--force]": "1.00  forced",
-    "hold settle h1 3 [--beyond-hold]": "2.00 beyond the hold",
+    "hold settle h1 3 [--beyond-hold] --tx-id tip": "2.00 beyond the hold",
     **{
         f"account {command} {flags}": seen
         for command in ("create eve", "update ann")
@@ -468,6 +468,8 @@ def observe(slept, monkeypatch):
             server.bank.open_account("bob", 0)
             for tx_id in ("first", "second"):
                 server.bank.apply(SubmitTransfers([tx_id], ["ann"], ["bob"], [100]))
+            if "eve:" in line:
+                server.bank.open_account("eve:paid", 900)
             if "paid.csv" in line:
                 server.bank.apply(SubmitTransfers(["paid-id"], ["ann"], ["bob"], [100]))
             if "job=7" in line:

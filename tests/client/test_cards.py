@@ -105,7 +105,7 @@ def test_refusal_is_about_the_added_part_and_changes_nothing(client, steps, erro
 
 def test_hold_takes_a_hundred_extensions_beside_its_hundred_parts(client):
     client.submit([legs.extend("h", 1, **H), legs.release("h", 1, **H)] * 100)
-    assert client.capture("h", 5, final=False, beyond_hold=True, force=True).beyond == 5
+    assert client.capture("h", 5, final=False, beyond_hold=True, tx_id="excess", force=True).beyond == 5
     assert client.capture("h").amount == 450
     assert len(client.get_hold("h").rows) == 202
 
@@ -143,9 +143,9 @@ def test_capture_with_other_accounts_is_not_linked_to_the_hold_but_a_retry_must_
 
 def test_capture_beyond_needs_an_amount_and_by_id_a_known_hold(client):
     with pytest.raises(ValueError, match="beyond_hold needs an amount"):
-        client.capture("h", beyond_hold=True)
+        client.capture("h", beyond_hold=True, tx_id="excess")
     with pytest.raises(errors.HoldNotFound):
-        client.capture("never", 5, beyond_hold=True)
+        client.capture("never", 5, beyond_hold=True, tx_id="excess-2")
 
 
 def test_lists_have_extensions_only_on_request(client):

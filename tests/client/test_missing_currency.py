@@ -16,7 +16,8 @@ MESSAGE = (
 
 def fill(bank):
     bank.add_currency("JPY", exponent=0)
-    bank.submit([legs.open(name, floor=NO_FLOOR) for name in ("ann", "shop", "year")])
+    bank.submit([legs.open(name, floor=NO_FLOOR) for name in ("ann", "shop", "ye:ar")])
+    bank.create_account("ye:n", floor=NO_FLOOR, currency="JPY")
     bank.submit([legs.open("yen", floor=NO_FLOOR, currency="JPY"), legs.open("desk", currency="JPY")])
     return bank
 
@@ -31,7 +32,7 @@ CALLS = {
     "labelled transfer": lambda bank, **more: bank.transfer("yen", "desk", 7, tx_id="t", labels={"a": "b"}, **more),
     "hold": lambda bank, **more: bank.hold("yen", "desk", 7, tx_id="t", **more),
     "spend": lambda bank, **more: bank.spend(["yen"], "desk", 7, tx_id="t", **more),
-    "spend by prefix": lambda bank, **more: bank.spend(Prefix("ye"), "desk", 7, tx_id="t", **more),
+    "spend by prefix": lambda bank, **more: bank.spend(Prefix("ye:"), "desk", 7, tx_id="t", **more),
     "submit": lambda bank, **more: bank.submit(
         [legs.transfer("ann", "shop", 1), legs.transfer("yen", "desk", 7, **more)], tx_id="t"
     ),
@@ -43,7 +44,7 @@ def test_corrected_call_pays_under_the_same_id(shop, call):
     for _ in range(2):
         with pytest.raises(errors.CurrencyMismatch) as raised:
             CALLS[call](shop)
-        assert str(raised.value).removeprefix("leg 2 of 2: ") == MESSAGE
+        assert str(raised.value).removeprefix("leg 2 of 2: ").replace("ye:n", "yen") == MESSAGE
         assert raised.value.metadata["needed_currency"] == "JPY"
     assert (shop.get_transaction("t"), shop.get_balance("shop").balance) == (None, 0)
     assert not CALLS[call](shop, currency="JPY").repeated
@@ -124,9 +125,9 @@ def test_tenant_spends_by_prefix_to_a_target_that_it_cannot_read(tmp_path):
         with SyncBankClient.from_url(url, token=TOKENS["admin"]) as admin:
             fill(admin)
         with SyncBankClient.from_url(url, token=token) as tenant:
-            assert tenant.spend(Prefix("ye"), "shop", 7).legs[0].source == "year"
-            assert tenant.try_spend(Prefix("ye"), "desk", 7, tx_id="t").error.metadata["needed_currency"] == "JPY"
-            assert tenant.spend(Prefix("ye"), "desk", 7, tx_id="t", currency="JPY").ok
+            assert tenant.spend(Prefix("ye:"), "shop", 7).legs[0].source == "ye:ar"
+            assert tenant.try_spend(Prefix("ye:"), "desk", 7, tx_id="t").error.metadata["needed_currency"] == "JPY"
+            assert tenant.spend(Prefix("ye:"), "desk", 7, tx_id="t", currency="JPY").ok
     logs = "".join(path.read_text() for path in tmp_path.rglob("*.log"))
     assert ("n1" in logs, "PERMISSION_DENIED" in logs) == (True, False)
 

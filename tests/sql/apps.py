@@ -13,6 +13,7 @@ from itertools import count
 from operator import attrgetter
 
 import anyio.to_thread
+import attrs
 import pytest
 import sqlalchemy as sa
 from anyio.from_thread import start_blocking_portal
@@ -22,8 +23,9 @@ from django.db import connections, transaction
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 from sqlalchemy.orm import sessionmaker
 
-from bankd import TransactionRequest, errors, legs, open_bank, open_bank_async
+from bankd import Prefix, TransactionRequest, errors, legs, open_bank, open_bank_async
 from bankd.backup import Archive
+from bankd.sql import calls
 from bankd.sql import django as for_django
 from bankd.sql.sqlalchemy import AsyncMirror, AsyncOutbox, Mirror, Outbox, add_tables
 
@@ -357,6 +359,15 @@ def open_accounts(bank):
 
 def move(source, target, amount=100, **options):
     return [legs.transfer(source, target, amount, **options)]
+
+
+def spend_from(prefix, *arguments, make=calls.spend, **options):
+    """Return a call as it is stored, with a prefix such as "an". A new call needs a separator, which "ann" lacks."""
+    call = make(Prefix(f"{prefix}:"), *arguments, **options)
+    return attrs.evolve(call, arguments={**call._arguments, "prefix": prefix})
+
+
+reserve_from = partial(spend_from, make=calls.reserve)
 
 
 def pay_unrecorded(app, bank, payments):

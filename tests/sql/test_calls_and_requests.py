@@ -8,7 +8,7 @@ import pytest
 from bankd import Prefix, errors, legs
 from bankd.sql import calls
 from bankd.sql.core.bank import Bank
-from tests.sql.apps import balances_of, move, once, reason_of
+from tests.sql.apps import balances_of, move, once, reason_of, reserve_from, spend_from
 from tests.sql.repair.support import DAY, lost_by_database
 
 pytestmark = once
@@ -37,7 +37,7 @@ def test_only_the_refund_of_a_part_is_stored_under_a_name_that_0_12_0_does_not_k
     parts = [{"amount": 1}, {"account": "bob"}, {"prefix": "b"}, {"amount": 1, "payer": "ann"}, {"legs": ["sale#1"]}]
     table = [(calls.reverse_transaction("sale", **part), "reverse_by_rule") for part in parts]
     table += [(calls.reverse_transaction("sale", force=force), "reverse_transaction") for force in (False, True)]
-    table += [(calls.spend(Prefix("a"), "bob", 1), "spend"), (calls.settle("job", 1), "settle")]
+    table += [(spend_from("a", "bob", 1), "spend"), (calls.settle("job", 1), "settle")]
     for number, (call, _) in enumerate(table):
         app.promise(f"r{number}", call)
     stored = app.query("SELECT json_extract(request, '$.call.name') FROM bankd_outbox ORDER BY tx_id")
@@ -64,9 +64,9 @@ def test_prefix_pays_in_the_currency_of_the_call_and_reserves_for_its_time(app, 
     ledger.add_currency("EUR", exponent=2, default=True)
     ledger.add_currency("PTS", exponent=0)
     ledger.submit([legs.open(name, currency="PTS", floor=-9) for name in ("amy", "prizes")])
-    assert app.pay("points", calls.spend(Prefix("a"), "prizes", 1, currency="PTS")).legs[0].source == "amy"
+    assert app.pay("points", spend_from("a", "prizes", 1, currency="PTS")).legs[0].source == "amy"
     for tx_id, lifetime in {"day": DAY, "never": legs.NEVER}.items():
-        assert app.pay(tx_id, calls.reserve(Prefix("a"), "bob", 1, expires_in=lifetime)).legs[0].source == "ann"
+        assert app.pay(tx_id, reserve_from("a", "bob", 1, expires_in=lifetime)).legs[0].source == "ann"
     ledger.clock.advance(400 * DAY)
     assert [ledger.get_hold(tx_id).state for tx_id in ("day", "never")] == ["expired", "open"]
 

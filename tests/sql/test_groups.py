@@ -10,12 +10,12 @@ from unittest.mock import Mock, patch
 import pytest
 import sqlalchemy as sa
 
-from bankd import NO_FLOOR, Prefix, errors, legs
+from bankd import NO_FLOOR, errors, legs
 from bankd.sql import calls
 from bankd.sql.core import groups, marks, resending, worker
 from bankd.sql.core.bank import Bank
 from bankd.sql.core.outbox_tables import Entries
-from tests.sql.apps import assert_differs, balances_of, logged, move, on, once, reason_of
+from tests.sql.apps import assert_differs, balances_of, logged, move, on, once, reason_of, spend_from
 from tests.sql.repair.support import history, tenant_of_cluster
 from tests.sql.steps import killed_at, overtaken, raise_killed
 
@@ -68,7 +68,7 @@ def test_group_is_paid_in_order_and_its_refusals_and_conflicts_end_as_they_do_al
         ({"key": "k"}, move("ann", "bob", 1), "ab cde"),
         ({"then": "note"}, move("ann", "bob", 1), "ab c de"),
         ({}, calls.reverse_transaction("a"), "ab c de"),
-        ({}, calls.spend(Prefix("an"), "bob", 1), "ab c de"),
+        ({}, spend_from("an", "bob", 1), "ab c de"),
         ({}, move("bob", "ann", 1, reverses="e"), "ab e c d"),
         ({}, move("ann", "bob", 1) * 3, "abc de"),
         ({}, move("ann", "bob", 1) * 6, "ab c de"),

@@ -8,13 +8,13 @@ import attrs
 import pytest
 import sqlalchemy as sa
 
-from bankd import Prefix, errors, legs
+from bankd import errors, legs
 from bankd.errors import Code, Refusal
 from bankd.sql import Pending, calls
 from bankd.sql.core.outbox_tables import Entries
 from bankd.sql.sqlalchemy import Outbox
 from bankd.types import HoldState
-from tests.sql.apps import balances_of, logged, move, once, reason_of
+from tests.sql.apps import balances_of, logged, move, once, reason_of, spend_from
 
 pytestmark = once
 
@@ -106,7 +106,7 @@ def test_error_of_a_call_is_no_refusal_and_ends_a_flush_if_all_would_meet_it(
     ("step", "states"), [("set_request", ["pending", "done"]), ("read_send_context", ["pending"] * 2)]
 )
 def test_locked_row_stops_only_its_entry_and_another_failure_of_the_database_all(app, ledger, caplog, step, states):
-    app.promise("call", calls.spend(Prefix("an"), "bob", 1))
+    app.promise("call", spend_from("an", "bob", 1))
     app.promise("legs")
     with patch.object(Entries, step, side_effect=sa.exc.OperationalError("", (), OSError())):
         assert not app.outbox.flush()
@@ -123,7 +123,7 @@ def test_charge_waits_while_its_reservation_is_due(app, ledger):
 
 
 def test_call_of_a_newer_release_stays_pending(app, ledger):
-    app.promise("a", calls.spend(Prefix("an"), "bob", 1))
+    app.promise("a", spend_from("an", "bob", 1))
     app.query("UPDATE bankd_outbox SET request = replace(request, 'spend', 'new_call')")
     assert (reason_of(Pending, app.outbox.send, "a"), app.notes()) == ("ENTRY_TOO_NEW", [])
 
@@ -140,7 +140,7 @@ def test_refusal_that_a_newer_release_has_recorded_stays_a_refusal(app, ledger, 
     [
         (move("ann", "bob", 1), "bob", True),
         (move("ann", "bob", 1), "cy", False),
-        (calls.spend(Prefix("an"), "bob", 1), "an", True),
+        (spend_from("an", "bob", 1), "an", True),
         (calls.reverse_transaction("sale"), "cy", True),
         (calls.settle("sale", 1), "cy", True),
         (calls.settle("missing", 1), "bob", True),
@@ -199,4 +199,4 @@ def test_wrong_arguments_are_refused_and_store_nothing(app, ledger):
         with pytest.raises(kind, match=message):
             call()
     assert app.states() == {}
-    assert app.promise("a", calls.spend(Prefix("b"), "a", 1), key=list(map(str, range(100))), data="x" * 65_534)
+    assert app.promise("a", spend_from("b", "a", 1), key=list(map(str, range(100))), data="x" * 65_534)

@@ -11,15 +11,15 @@ from unittest.mock import AsyncMock, Mock, patch
 import pytest
 import sqlalchemy as sa
 
-from bankd import Prefix, errors, legs
-from bankd.sql import Pending, calls
+from bankd import errors, legs
+from bankd.sql import Pending
 from bankd.sql.core import database, locking
 from bankd.sql.core.database import Database
 from bankd.sql.core.locking import KeyLock
 from tests.project.compatibility.program import TODAY
 from tests.project.compatibility.program import release_0_12_0 as release_0_12_0
 from tests.sql import apps
-from tests.sql.apps import WAIT_S, balances_of, on, once
+from tests.sql.apps import WAIT_S, balances_of, on, once, spend_from
 
 PAYMENT = [legs.transfer("ann", "bob", 1)]
 
@@ -119,7 +119,7 @@ def impatient(monkeypatch):
 
 @pytest.mark.usefixtures("impatient")
 @on("blocking-sqlite", "async-sqlite", "blocking-psycopg2", "async-asyncpg", "django-psycopg")
-@pytest.mark.parametrize("payment", [1, calls.spend(Prefix("an"), "bob", 1)], ids=["legs", "call"])
+@pytest.mark.parametrize("payment", [1, spend_from("an", "bob", 1)], ids=["legs", "call"])
 def test_send_says_what_to_do_if_its_own_request_has_locked_a_row(app, ledger, payment):
     app.query("INSERT INTO notes VALUES ('open')")
     app.on("done", "mark", lambda session, tx, data: app.execute(session, "UPDATE notes SET note = 'paid'"))
@@ -133,7 +133,7 @@ def test_send_says_what_to_do_if_its_own_request_has_locked_a_row(app, ledger, p
 
 @pytest.mark.usefixtures("impatient")
 @on("blocking-psycopg")
-@pytest.mark.parametrize("payment", [1, calls.spend(Prefix("an"), "bob", 1)], ids=["legs", "call"])
+@pytest.mark.parametrize("payment", [1, spend_from("an", "bob", 1)], ids=["legs", "call"])
 def test_send_does_not_wait_forever_for_the_row_of_its_entry(app, ledger, payment):
     app.promise("a", payment, then=None)
     with ThreadPoolExecutor(1) as threads, app.observer.begin() as of_request:

@@ -36,7 +36,7 @@ def trade(bank):
     hold = bank.hold("ann", "007", 30, expires_in=timedelta(hours=1))
     bank.capture(hold, 10, final=False, tx_id="part", reference="1e3")
     bank.clock.advance(timedelta(hours=2))
-    bank.capture(hold, 4, beyond_hold=True)
+    bank.capture(hold, 4, beyond_hold=True, tx_id="excess")
     bank.reverse("part", 3)
     bank.submit([legs.check("ann", balance_min=NO_FLOOR)], tx_id="batch-id:nov")  # how bankctl records a batch
     bank.create_account("dee", initial_balance=5)

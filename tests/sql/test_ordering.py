@@ -5,10 +5,10 @@ from itertools import permutations, product
 
 import pytest
 
-from bankd import Prefix, errors, legs
+from bankd import errors, legs
 from bankd.sql import Pending, calls
 from tests.markers import marked
-from tests.sql.apps import balances_of, move, once, reason_of
+from tests.sql.apps import balances_of, move, once, reason_of, reserve_from
 
 HOLD = [legs.hold("ann", "bob", 30)]
 
@@ -46,7 +46,7 @@ def test_cancelled_order_is_refunded_although_its_capture_is_queued_behind_the_r
     ("named", "naming", "paid"),
     [
         (30, calls.reverse_transaction("named", amount=10, payer="ann"), 20),
-        (calls.reserve(Prefix("an"), "bob", 30), calls.settle("named", 20), 20),
+        (reserve_from("an", "bob", 30), calls.settle("named", 20), 20),
         (HOLD, calls.settle("named", 40, beyond_hold=True), 40),
         (move("ann", "bob", 15) * 2, move("bob", "ann", 10, reverses="named#2"), 20),
         (HOLD, [legs.capture("named", 20, source="ann", target="bob")], 20),

@@ -12,14 +12,14 @@ from bankd.sql import Pending, calls
 from bankd.sql.core import requests, tombstones
 from bankd.sql.core.bank import Bank
 from bankd.sql.core.sender import Sender
-from tests.sql.apps import balances_of, on, on_each_adapter, once
+from tests.sql.apps import balances_of, on, on_each_adapter, once, spend_from
 from tests.sql.steps import killed_at, overtaken, raise_killed
 from tests.waiting import GIVE_UP_S, wait_until
 
 
 def test_sender_may_die_at_every_step(app, ledger):
     for step in count():
-        app.promise(f"t{step:02}", calls.spend(Prefix("an"), "bob", 1), key="k")
+        app.promise(f"t{step:02}", spend_from("an", "bob", 1), key="k")
         with killed_at(step):
             app.outbox.send(f"t{step:02}")
             break
@@ -41,7 +41,7 @@ def test_only_the_first_legs_of_a_call_are_sent(app, ledger):
         with killed_at(None), overtaken(app, requests, "submit", raise_killed):
             app.outbox.flush()
 
-    app.promise("a", calls.spend(Prefix("a"), "bob", 10))
+    app.promise("a", spend_from("a", "bob", 10))
     with overtaken(app, requests, "plan", store_other_legs_and_die, after=True):
         assert [leg.amount for leg in app.outbox.send("a").legs] == [1, 9]
 
@@ -55,7 +55,7 @@ def test_sender_that_refuses_a_call_takes_the_outcome_of_a_faster_one(app, ledge
         with killed_at(None), overtaken(app, requests, "submit", raise_killed, after=True):
             app.outbox.flush()
 
-    app.promise("a", calls.spend(Prefix("dee"), "bob", 5))
+    app.promise("a", spend_from("dee", "bob", 5))
     with overtaken(app, tombstones, "submit", reach_the_bank_and_die), suppress(errors.InvalidArgument):
         app.outbox.send("a")
     assert (app.notes(), balances_of(ledger)["bob"]) == ((["a"], 5) if has_money else (["NO_SOURCES"], 0))

@@ -10,7 +10,7 @@ from uuid import uuid4
 import pytest
 import sqlalchemy as sa
 
-from bankd import NEVER, AtMost, Prefix, errors, legs, open_bank
+from bankd import NEVER, AtMost, errors, legs, open_bank
 from bankd.client import SyncBankClient
 from bankd.errors import Code, Refusal
 from bankd.sql import Findings, Pending, calls
@@ -27,6 +27,8 @@ from tests.sql.apps import (
     open_accounts,
     pay_unrecorded,
     reason_of,
+    reserve_from,
+    spend_from,
 )
 from tests.waiting import wait_until
 
@@ -91,7 +93,7 @@ def test_refusal_is_logged_as_an_error_only_if_no_handler_or_caller_gets_it_in_t
 
 
 @once
-@pytest.mark.parametrize("call", [calls.reverse_transaction("sale"), calls.spend(Prefix("an"), "cy", 5)])
+@pytest.mark.parametrize("call", [calls.reverse_transaction("sale"), spend_from("an", "cy", 5)])
 def test_cancelled_call_stays_cancelled_in_a_restored_database(app, ledger, call):
     app.pay("sale")
     app.promise("call", call)
@@ -267,7 +269,7 @@ def test_dismiss_frees_a_paid_entry_whose_handler_cannot_succeed(app, ledger):
 
 @once
 def test_dismiss_records_only_what_the_bank_has_paid_as_the_entry_says(app, ledger, restored):
-    app.promise("call", calls.spend(Prefix("an"), "bob", 5), key="k")
+    app.promise("call", spend_from("an", "bob", 5), key="k")
     dump = app.dump()
     app.outbox.send("call")
     app.restore(dump)
@@ -287,7 +289,7 @@ def test_dismiss_records_only_what_the_bank_has_paid_as_the_entry_says(app, ledg
 
 @once
 @pytest.mark.parametrize("labels", [{}, {"bankd.outbox": "shop"}])
-@pytest.mark.parametrize("call", [calls.reverse_transaction("sale"), calls.spend(Prefix("an"), "bob", 5)])
+@pytest.mark.parametrize("call", [calls.reverse_transaction("sale"), spend_from("an", "bob", 5)])
 def test_dismiss_does_not_take_another_payment_for_that_of_a_call(app, ledger, call, labels):
     app.pay("sale")
     ledger.transfer("ann", "cy", 7, tx_id="a", labels=labels)
@@ -332,8 +334,8 @@ def test_handler_that_runs_again_adds_its_adopted_call_without_a_conflict(app, l
     [
         (calls.reverse_transaction("sale", amount=2), calls.reverse_transaction("sale", amount=1)),
         (calls.reverse_transaction("sale"), calls.reverse_transaction("missing")),
-        (calls.spend(Prefix("a"), "bob", 5), calls.spend(Prefix("a"), "cy", 5)),
-        (calls.reserve(Prefix("a"), "bob", 5), calls.spend(Prefix("a"), "bob", 5)),
+        (spend_from("a", "bob", 5), spend_from("a", "cy", 5)),
+        (reserve_from("a", "bob", 5), spend_from("a", "bob", 5)),
         (calls.settle("job", 7), calls.settle("job", 8)),
         (calls.settle("job", 15, beyond_hold=True), calls.settle("job", 16, beyond_hold=True)),
         ([legs.release("job", source="ann", target="bob")], move("ann", "bob", 1)),
@@ -356,7 +358,7 @@ def test_retry_of_an_adopted_entry_gets_its_outcome_and_only_another_call_is_a_c
 
 
 def test_retry_of_an_adopted_call_is_pending_while_the_bank_cannot_compare_it(app, ledger):
-    call, dump = calls.spend(Prefix("an"), "bob", 5), app.dump()
+    call, dump = spend_from("an", "bob", 5), app.dump()
     app.pay("a", call)
     app.restore(dump)
     app.outbox.adopt("a")
@@ -369,7 +371,7 @@ def test_retry_of_an_adopted_call_is_pending_while_the_bank_cannot_compare_it(ap
 @pytest.mark.parametrize(
     "call",
     [
-        calls.spend(Prefix("dee"), "bob", 5),
+        spend_from("dee", "bob", 5),
         calls.reverse_transaction("later"),
         calls.settle("later", 1),
         calls.reverse_transaction("x" * 128),
@@ -395,7 +397,7 @@ def test_call_that_was_refused_without_legs_stays_refused_in_a_restored_database
 def test_error_that_is_too_long_for_a_tombstone_keeps_its_class_and_its_figures(app, ledger):
     metadata = {"needed": "5", "source": "é" * 200}
     error = errors.InsufficientFunds(Refusal(Code.FAILED_PRECONDITION, "NO", "x" + "é" * 200, metadata=metadata))
-    app.promise("a", calls.spend(Prefix("an"), "bob", 5))
+    app.promise("a", spend_from("an", "bob", 5))
     dump = app.dump()
     with patch.object(requests, "plan", side_effect=error), pytest.raises(errors.InsufficientFunds) as first:
         app.outbox.send("a")
@@ -431,7 +433,7 @@ def test_lone_resend_names_the_joint_one_and_a_loan_repairs_what_it_has_spoiled(
 @pytest.mark.parametrize(
     "call",
     [
-        calls.reserve(Prefix("a"), "bob", 5, expires_in=NEVER),
+        reserve_from("a", "bob", 5, expires_in=NEVER),
         calls.settle("job", 0),
         calls.settle("job", 7),
         calls.settle("job", 15, beyond_hold=True),
@@ -500,7 +502,7 @@ def test_outbox_and_mirror_use_only_the_public_methods_of_the_client(app, ledger
 
     outbox = Outbox(Wrapper(), app.sessions, name="shop")
     for tx_id, call in {
-        "reserved": calls.reserve(Prefix("an"), "bob", 2),
+        "reserved": reserve_from("an", "bob", 2),
         "charged": calls.settle("reserved", 3, beyond_hold=True, force=True),
         "refunded": calls.reverse_transaction("charged", amount=1),
     }.items():
@@ -514,7 +516,7 @@ def test_outbox_and_mirror_use_only_the_public_methods_of_the_client(app, ledger
 @once
 def test_outbox_cannot_pay_if_the_public_methods_of_the_client_are_mocked(app, ledger):
     app.promise("legs")
-    app.promise("call", calls.spend(Prefix("an"), "bob", 1))
+    app.promise("call", spend_from("an", "bob", 1))
     kind = type(app.client)
     with ExitStack() as mocks:
         for name in dir(kind):
@@ -557,8 +559,8 @@ def test_run_logs_a_handler_that_hangs(app, ledger, monkeypatch, caplog):
 def test_lost_refusals_and_cancellations_are_not_paid_after_a_later_restore_of_the_database(
     app, ledger, restored, has_lost_payment
 ):
-    payments = {"cancelled": 30, "cancelled call": calls.spend(Prefix("an"), "bob", 5), "refused": move("cy", "bob", 5)}
-    for tx_id, payment in {**payments, "refused call": calls.spend(Prefix("c"), "bob", 5)}.items():
+    payments = {"cancelled": 30, "cancelled call": spend_from("an", "bob", 5), "refused": move("cy", "bob", 5)}
+    for tx_id, payment in {**payments, "refused call": spend_from("c", "bob", 5)}.items():
         app.promise(tx_id, payment)
     dump = app.dump()
     assert all([app.outbox.cancel("cancelled"), app.outbox.cancel("cancelled call"), app.outbox.flush()])

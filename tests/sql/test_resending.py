@@ -12,12 +12,21 @@ from unittest.mock import patch
 
 import pytest
 
-from bankd import NEVER, Prefix, errors, legs
-from bankd.sql import Findings, Pending, calls
+from bankd import NEVER, errors, legs
+from bankd.sql import Findings, Pending
 from bankd.sql.core import resending
 from bankd.sql.core.bank import Bank
 from bankd.types import INDEX_STEP
-from tests.sql.apps import METADATA, assert_differs, balances_of, move, once, pay_unrecorded, reason_of
+from tests.sql.apps import (
+    METADATA,
+    assert_differs,
+    balances_of,
+    move,
+    once,
+    pay_unrecorded,
+    reason_of,
+    spend_from,
+)
 from tests.sql.steps import overtaken
 
 pytestmark = once
@@ -75,7 +84,7 @@ def test_check_lists_exactly_the_lost_end_of_each_generation(app, ledger):
 
 def test_resend_sends_the_unrecorded_payments_that_a_lost_one_needs_and_no_other(app, ledger, restored):
     app.promise("needless", move("ann", "cy", 1))
-    app.promise("call", calls.spend(Prefix("an"), "bob", 20))
+    app.promise("call", spend_from("an", "bob", 20))
     pay_unrecorded(app, ledger, {"half1": move("ann", "bob", 10), "half2": move("ann", "bob", 10)})
     app.pay("spent", move("bob", "cy", 20))
     app.client = restored

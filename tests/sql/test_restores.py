@@ -6,7 +6,7 @@ from itertools import count
 
 import pytest
 
-from bankd import Prefix, errors, legs
+from bankd import errors, legs
 from bankd.sql import Findings, Pending, calls
 from bankd.sql.core import requests
 from bankd.sql.sqlalchemy import Outbox
@@ -20,6 +20,8 @@ from tests.sql.apps import (
     on_each_adapter,
     once,
     pay_unrecorded,
+    reserve_from,
+    spend_from,
 )
 from tests.sql.steps import killed_at, overtaken
 
@@ -39,7 +41,7 @@ def test_restored_bank_stops_the_senders_and_resend_brings_every_balance_back_tw
     backups = [site.backup()]
     with suppress(errors.InsufficientFunds):
         app.pay("refused", move("bob", "cy", 20))
-    app.pay("reserve", calls.reserve(Prefix("an"), "bob", 50))
+    app.pay("reserve", reserve_from("an", "bob", 50))
     app.pay("settle", calls.settle("reserve", 20))
     pay_unrecorded(app, site.bank, {"z-unrecorded": move("ann", "cy", 5)})
     app.pay("spent", move("cy", "bob", 5))
@@ -165,7 +167,7 @@ def test_payment_that_both_restores_have_lost_is_no_finding(app, site):
 @pytest.mark.slow
 @on_each_adapter
 def test_check_lists_exactly_what_a_restored_database_lacks_twice(app, age, ledger):
-    spend = calls.spend(Prefix("a"), "bob", 1)
+    spend = spend_from("a", "bob", 1)
     app.pay("kept")
     assert app.outbox.check().ok
     app.promise("pending")

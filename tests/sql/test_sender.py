@@ -67,3 +67,12 @@ def test_conflict_names_its_id(app, ledger):
     with pytest.raises(errors.IdConflict) as caught:
         app.promise("a", 11)
     assert caught.value.metadata["client_tx_id"] == "a"
+
+
+@pytest.mark.parametrize("was_paid", [False, True])
+def test_conflict_says_if_nothing_was_paid_under_the_id(app, ledger, was_paid):
+    ledger.try_transfer("ann", "bob", 1 if was_paid else 10**9, tx_id="renewal:1")
+    app.promise("renewal:1")
+    with pytest.raises(errors.IdConflict) as caught:
+        app.outbox.send("renewal:1")
+    assert ("nothing was paid under this id" in str(caught.value)) is not was_paid

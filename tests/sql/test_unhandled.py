@@ -145,7 +145,7 @@ def test_undo_and_late_charge_do_not_inherit_the_handler_and_its_label_displaces
     for tx_id in "direct", "entry":
         app.pay(tx_id, HOLD, labels=labels)
     ledger.clock.advance(timedelta(hours=2))
-    assert ledger.settle("direct", 5, beyond_hold=True).labels == labels
+    assert ledger.settle("direct", 5, beyond_hold=True, tx_id="excess").labels == labels
     charged = app.pay("charge", calls.settle("entry", 5, beyond_hold=True), labels={"own": "v"})
     assert charged.labels == {**labels, "own": "v", **OF_0_8_0}
 

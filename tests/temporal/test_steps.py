@@ -347,3 +347,18 @@ def test_missing_extra_says_how_to_install_it(monkeypatch):
     monkeypatch.setitem(sys.modules, "temporalio", None)
     with pytest.raises(ImportError, match=r"pip install .*temporalio>="):
         _ = bankd.temporal.Payments
+
+
+@on_asyncio
+async def test_one_half_of_a_payment_is_not_refunded():
+    async with two_banks() as banks:
+        await banks.pay(PAYMENT)
+        for bank, half in (banks.eu, "p#capture-1"), (banks.us, "p#credit-eu"):
+            for refund in bank.reverse, bank.reverse_transaction, bank.plan_refund:
+                with pytest.raises(InvalidArgument, match="make a new payment between the clusters"):
+                    await refund(half, tx_id="back")
+            done = await bank.undo(await bank.plan_undo(reference="inv-1"))
+            assert [reversal.error.reason for reversal in done.refused] == ["HALF_OF_PAYMENT"]
+        assert await banks.money() == PAID
+        await banks.eu.transfer("eu:ann", OF_US, 5, currency="EUR", tx_id="by-hand")
+        assert (await banks.eu.reverse("by-hand")).ok

@@ -64,6 +64,15 @@ def test_the_encoded_key_names_the_id_that_the_page_shows(tmp_path):
         assert http.post("/v1/transactions", json=body, headers={"Idempotency-Key": key}).json()["tx_id"] == tx_id
 
 
+def test_key_in_quotes_is_refused_unless_they_are_encoded(tmp_path):
+    with TestClient(create_app(tmp_path, **WRITERS), "http://localhost") as http:
+        body = {"legs": [{"kind": "open", "account": "ann"}]}
+        quoted, encoded = (
+            http.post("/v1/transactions", json=body, headers={"Idempotency-Key": key}) for key in ('"a"', "%22a%22")
+        )
+    assert (quoted.status_code, "without quotes" in quoted.text, encoded.json()["tx_id"]) == (422, True, '"a"')
+
+
 def test_the_transaction_adds_a_currency_and_pays(tmp_path):
     [body] = [json.loads(block) for block in blocks(PAGE, "json") if '"legs"' in block]
     with TestClient(create_app(tmp_path, **WRITERS), "http://localhost") as http:

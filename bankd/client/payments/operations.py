@@ -210,7 +210,12 @@ class PaymentOperations(Client, Protocol):
         return await planner.plan(await Search.begin(self, None, conditions, left_s, for_undo=True))
 
     async def undo(
-        self, plan: UndoPlan, *, timeout_s: float | None = None, on_progress: Callable[[int, int], object] | None = None
+        self,
+        plan: UndoPlan,
+        *,
+        allow_several: bool = False,
+        timeout_s: float | None = None,
+        on_progress: Callable[[int, int], object] | None = None,
     ) -> UndoResult:
         """Send the reversals of a plan that passed its dry run, the newest payment first.
 
@@ -225,13 +230,16 @@ class PaymentOperations(Client, Protocol):
 
         Raises:
           NotAllowed: the plan is `denied`. Nothing was sent.
+          InvalidArgument: several callers made the selected payments, such as two tenants with the same label (reason
+            "SEVERAL_CALLERS"). Nothing was sent. Give `plan_undo` a `caller`, or pass `allow_several=True`.
           BankError: a request failed. Some payments may have been paid back.
         """
         from bankd.client.payments.undo import send
 
         if not isinstance(plan, UndoPlan):
             raise TypeError(f"plan must be the result of plan_undo, not {type(plan).__name__}")
-        return await send(self, plan, _time_for_undo(self, timeout_s), on_progress or _ignore)
+        allow_several = flag("allow_several", allow_several)
+        return await send(self, plan, allow_several, _time_for_undo(self, timeout_s), on_progress or _ignore)
 
 
 def _time_for_undo(client: Client, timeout_s: float | None) -> Callable[[], float]:

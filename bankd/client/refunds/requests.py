@@ -176,6 +176,8 @@ async def refund_transfer[R: (Transfer, Transaction)](
     send: Callable[[int], Awaitable[R]],
 ) -> R:
     """Return the outcome of a reversal of one transfer. `send` takes its amount. Raises IdConflict, InvalidReversal."""
+    if (error := refusals.as_half_of_payment([original])) and await _find_transaction(lookups, tx_id) is None:
+        raise error
     if amount is None and tx_id is not None:
         if original.ok and left_of(original):
             done = await send(left_of(original))

@@ -15,6 +15,7 @@ from functools import partial
 from itertools import accumulate
 from typing import Final
 
+from bankd.base.text.prefixes import lacks_separator
 from bankd.client.sending.explanations import add_note, allowance
 from bankd.client.toolkit.answers import wildcard_note
 from bankd.client.transaction_results import Transaction
@@ -131,6 +132,18 @@ def _is_closed(source: str, accounts: Sequence[AccountRecord]) -> bool:
 def _shortfall_metadata(amount: int) -> dict[str, str]:
     """Return the metadata of an `InsufficientFunds` with nothing available, or {} if the amount is invalid."""
     return {"available": "0", "needed": str(amount), "shortfall": str(amount)} if 0 < amount <= BALANCE_MAX else {}
+
+
+def check_prefix(prefix: str) -> None:
+    """Refuse a prefix that could spend the money of another customer, whose name only begins alike.
+
+    That applies even if no such account exists yet, so that a program fails in its first test.
+    """
+    if lacks_separator(prefix):
+        raise ValueError(
+            f"the prefix {prefix!r} ends in a letter or a digit, so it would also spend from {prefix + '0'!r} "
+            f"(end it with a separator, as in {prefix + ':'!r}, or name the accounts)"
+        )
 
 
 def check_id(tx_id: str) -> None:

@@ -28,6 +28,7 @@ from bankd.client.rules.rows import has_expired
 from bankd.client.rules.settlements import placed_holds, recorded_legs
 from bankd.client.rules.sources import (
     check_id,
+    check_prefix,
     choose,
     may_be_retry,
     note_closed,
@@ -39,7 +40,7 @@ from bankd.client.sending.writes import send_row
 from bankd.client.spending.settlements import settling_legs
 from bankd.client.spending.sources import Prefix
 from bankd.client.toolkit.argument_types import IntLike, TextLike
-from bankd.client.toolkit.arguments import flag, money, text
+from bankd.client.toolkit.arguments import flag, money, require_id_beyond_hold, text
 from bankd.client.toolkit.lookups import ClientLookups, Lookups, whole_transaction
 from bankd.client.transaction_operations import TransactionOperations
 from bankd.client.transaction_results import Transaction, TransactionRequest
@@ -249,7 +250,7 @@ class SpendingOperations(Client, Protocol):
         limits count the excess as they count a tip on a capture. Otherwise they count it as a separate payment.
 
         `beyond_hold` costs a read for each hold, and with `force` also for each source. The caller needs the
-        permissions for the sources. After an expiry, only `tx_id` prevents a second charge.
+        permissions for the sources. After an expiry, only `tx_id` prevents a second charge, so it is required.
 
         A charge after an expiry takes the reservation's memo, reference and labels where you give none. It also names
         the expired hold, if need be in a last leg that moves nothing. So an undo of the order finds or names the
@@ -273,6 +274,7 @@ class SpendingOperations(Client, Protocol):
         left_s = countdown(self, timeout_s)
         amount, force = money("amount", amount), flag("force", force)
         beyond_hold = flag("beyond_hold", beyond_hold)
+        require_id_beyond_hold(beyond_hold, tx_id)
         if amount < 0:
             raise InvalidArgument(refuse("AMOUNT_OUT_OF_RANGE", "amount must be 0 or more minor units"))
         lookups = ClientLookups(self, left_s)
@@ -382,6 +384,7 @@ async def _pay(
 
     if not isinstance(sources, Prefix):
         return await send(sources)
+    check_prefix(sources.prefix)
     check_id(tx_id)
     try:
         lookups = ClientLookups(client, left_s)

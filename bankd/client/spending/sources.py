@@ -15,7 +15,8 @@ def _prefix(given: str) -> str:
 class Prefix:
     """All accounts whose ids begin with `prefix`, as the sources of `spend` or `reserve`.
 
-    End the prefix with a separator: "credit:ann:" is safe, but "credit:ann" also selects "credit:anna:paid".
+    The prefix ends with a separator, as in "credit:ann:". These calls raise ValueError if it ends in a letter or a
+    digit, because "credit:ann" would also select "credit:anna:paid".
 
     The account whose `spend_until` comes first is spent first, and accounts without a `spend_until` come last. Ties are
     broken by the byte order of the ids. These accounts are left out: the target, accounts in another currency, closed

@@ -146,3 +146,12 @@ def check_id_prefix(id_prefix: str) -> str:
         shape = f"at most {ID_PREFIX_BYTES_MAX} bytes of UTF-8 without control characters"
         raise ValueError(f"the id prefix {id_prefix[: 2 * ID_PREFIX_BYTES_MAX]!r} must be {shape}")
     return id_prefix
+
+
+def require_id_beyond_hold(beyond_hold: object, tx_id: object) -> None:
+    """Raise ValueError for `beyond_hold` without an id. Otherwise the end of a hold stops a repeated capture."""
+    if tx_id is None and flag("beyond_hold", beyond_hold):
+        raise ValueError(
+            "beyond_hold also pays after the hold has ended, so a repeated call would pay again (pass a tx_id that a "
+            "repeat has, too, such as the id of the card network's message)"
+        )

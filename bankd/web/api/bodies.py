@@ -170,8 +170,8 @@ class NewSpend(_Notes, total=False):
         str,
         Field(
             min_length=1,
-            description="In place of `sources`, all accounts whose ids begin with this text. End it with a separator, "
-            "because `credit:ann` also selects `credit:anna`. The account whose `spend_until` comes first pays first.",
+            description="In place of `sources`, all accounts whose ids begin with this text. It ends with a separator, "
+            "because `credit:ann` would select `credit:anna`. The account whose `spend_until` comes first pays first.",
         ),
     ]
     target: Required[Id]

@@ -40,6 +40,10 @@ def read_key(values: list[bytes]) -> str:
     if not any(values):
         raise invalid("KEY_MISSING", "a write needs the header Idempotency-Key, with an id that you keep for retries")
     if len(values) == 1 and _KEY.fullmatch(values[0]):
+        # Other APIs strip such quotes. Here they would be part of the id, so a retry without them would pay again.
+        if len(values[0]) > 1 and values[0].startswith(b'"') and values[0].endswith(b'"'):
+            message = "send Idempotency-Key without quotes around it (if they belong to the id, write each as %22)"
+            raise invalid("KEY_INVALID", message)
         try:
             return unquote(values[0].decode(), errors="strict")
         except UnicodeDecodeError:

@@ -241,3 +241,10 @@ export function makeId(idPrefix: string): string {
   const ms = Date.now().toString(16).padStart(12, '0');
   return `${idPrefix}${ms.slice(0, 8)}-${ms.slice(8)}-7${randomUUID().slice(15)}`;
 }
+
+/** Refuse `beyondHold` without an id. Otherwise the end of a hold stops a repeated capture. */
+export function requireIdBeyondHold({ beyondHold, txId }: { beyondHold?: boolean | undefined; txId?: string | undefined }): void {
+  if (beyondHold === true && txId === undefined) {
+    throw new TypeError('beyondHold also pays after the hold has ended, so a repeated call would pay again (pass a txId that a repeat has, too)');
+  }
+}

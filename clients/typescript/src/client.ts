@@ -598,6 +598,7 @@ export class BankClient {
 
   async #settle(caller: Caller, reservation: Transaction | string, request: SettleRequest, options: CallOptions): Promise<SentTransaction> {
     const { amount, force = false, beyondHold = false, ...fields } = check.withFields('the request', request, SETTLE_FIELDS);
+    check.requireIdBeyondHold(request);
     if (check.money('amount', amount) < 0n) throw invalid('AMOUNT_OUT_OF_RANGE', 'amount must be 0 or more minor units');
     const left = this.#countdown(caller, check.withFields('options', options, CALL_FIELDS));
     const read = (hold: string) =>
@@ -648,7 +649,9 @@ export class BankClient {
    * first answer, even after the hold has ended. Rejects with a `HoldNotOpenError`, `HoldExceededError` or `HoldNotFoundError`, and as `submit` does.
    */
   async capture(hold: HoldName | string, request: Alone<CaptureFields> = {}, options: CallOptions = {}): Promise<SentTransfer> {
-    return this.#changeHold(legs.capture, hold, takeAlone('capture', request), options);
+    const fields = takeAlone('capture', request);
+    check.requireIdBeyondHold(request);
+    return this.#changeHold(legs.capture, hold, fields, options);
   }
 
   /** Give `amount` of a hold back to its source, or all that is held. `released` says how much it was. Otherwise it works like `capture`. */

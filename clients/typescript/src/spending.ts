@@ -27,8 +27,8 @@ const PAGE_SIZE = 1000;
 const ID_BYTES_MAX = 123; // of a transaction with several legs
 
 /**
- * All accounts whose ids begin with `prefix`. End it with a separator: 'credit:ann:' is safe, but 'credit:ann' also
- * selects 'credit:anna:paid'.
+ * All accounts whose ids begin with `prefix`. A payment needs it to end with a separator, because 'credit:ann' would also
+ * select 'credit:anna:paid'.
  *
  * The account whose `spendUntil` comes first is spent first, and accounts without one come last. Ties are broken by the
  * byte order of the ids. These accounts are left out: the target, accounts in another currency, closed accounts, and
@@ -84,6 +84,11 @@ export function checkPrefix(from: unknown): string {
   }
   const prefix = check.text('prefix', check.withFields('from', from, { prefix: true }).prefix);
   if (prefix === '') throw new RangeError('the prefix is empty, which would spend from every account of the bank');
+  if (/[\p{L}\p{M}\p{N}]$/u.test(prefix)) {
+    const advice = `end it with a separator, as in ${check.shown(`${prefix}:`)}, or name the accounts`;
+    const danger = `so it would also spend from ${check.shown(`${prefix}0`)}`;
+    throw new RangeError(`the prefix ${check.shown(prefix)} ends in a letter or a digit, ${danger} (${advice})`);
+  }
   return prefix;
 }
 

@@ -55,7 +55,7 @@ test('a hold grows, and captures go beyond it', async () => {
   const more = await bank.extendHold('stay', { amount: 6n, expiresInMs: 7 * 86_400_000 });
   const { amount, expiresAt, rows } = (await bank.getHold('stay'))!;
   assert.deepEqual([amount, expiresAt, rows.map(({ kind }) => kind)], [46n, more.expiresAt, ['hold', 'extend']]);
-  await assert.rejects(bank.capture(hold, { amount: 101n, beyondHold: true }), { shortfall: 1n, message: /54 available, 55 needed beyond/ });
+  await assert.rejects(bank.capture(hold, { amount: 101n, beyondHold: true, txId: 'too-much' }), { shortfall: 1n, message: /54 available, 55 needed beyond/ });
   assert.throws(() => legs.capture(hold, { beyondHold: true }), /needs an amount/);
   const beyond = legs.capture(hold, { amount: 50n, beyondHold: true });
   const done = await bank.submit({ txId: 'bill', legs: [legs.extend(hold, { expiresInMs: NEVER }), beyond, beyond] });
@@ -190,7 +190,7 @@ test('a hold that takes no more extensions is charged once', async () => {
   const job = await bank.reserve({ from: ['extended'], to: 'fees', amount: 8n });
   await bank.submit({ legs: Array(100).fill(legs.extend({ id: job.txId, from: 'extended', to: 'fees', currency: '' }, { amount: 1n })) });
   for (const isRetry of [false, true]) assert.equal((await bank.settle(job, { amount: 300n, beyondHold: true, txId: 'extended-done' })).repeated, isRetry);
-  await assert.rejects(bank.settle(job, { amount: 300n, beyondHold: true }), HoldNotOpenError);
+  await assert.rejects(bank.settle(job, { amount: 300n, beyondHold: true, txId: `${job.txId}-late` }), HoldNotOpenError);
   assert.equal((await figures('extended'))[0], 200n);
 });
 
@@ -198,6 +198,6 @@ test('an excess keeps the reference that is on the legs of its reservation', asy
   const from = ['referenced-plan', 'referenced-paid'];
   for (const account of from) await bank.createAccount(account, { initialBalance: 10n });
   const job = await bank.submit({ legs: legs.reserve({ from, to: 'fees', amount: 8n, reference: 'order-2' }) });
-  const done = await bank.settle(job, { amount: 15n, beyondHold: true });
+  const done = await bank.settle(job, { amount: 15n, beyondHold: true, txId: `${job.txId}-done` });
   assert.deepEqual(done.legs.slice(1).map(({ reference }) => reference), ['order-2', 'order-2']);
 });

@@ -50,8 +50,27 @@ test('a prefix spends what ends first, and leaves out what cannot pay', async ()
     grant('b:closed', 0n, { state: 'closed' }), grant('b:yen', 0n, { currency: 'JPY' }), grant('b:target', 9n),
   ]);
   assert.deepEqual(given(await bank.spend({ from: { prefix: 'b:' }, to: 'b:target', amount: 5n })), ['b:z 1', 'b:y 2', 'b:paid 2']);
-  await assert.rejects(bank.spend({ from: { prefix: 'b:o' }, to, amount: 1n }), AccountExpiredError);
-  await assert.rejects(bank.spend({ from: { prefix: 'b:t' }, to: 'b:target', amount: 1n }), { reason: 'NO_SOURCES' });
+  await grant('b2:old', 9n, { spendUntil: PAST });
+  await assert.rejects(bank.spend({ from: { prefix: 'b2:' }, to, amount: 1n }), AccountExpiredError);
+  await assert.rejects(bank.spend({ from: { prefix: 'b2:' }, to: 'b2:old', amount: 1n }), { reason: 'NO_SOURCES' });
+});
+
+test('a prefix without a separator spends nothing, and a charge beyond a hold needs an id', async () => {
+  await grant('user:12:paid', 9n);
+  await assert.rejects(bank.spend({ from: { prefix: 'user:1' }, to, amount: 1n }), /end it with a separator/);
+  const { txId } = await bank.reserve({ from: { prefix: 'user:12:' }, to, amount: 1n });
+  await assert.rejects(bank.settle(txId, { amount: 2n, beyondHold: true }), /pass a txId/);
+  await assert.rejects(bank.capture(txId, { amount: 2n, beyondHold: true }), /pass a txId/);
+  assert.deepEqual(await balances('user:12:paid'), [9n]);
+});
+
+test('one half of a payment between clusters is not refunded', async () => {
+  await Promise.all([grant('eu:ann', 9n), grant('settlement:us:EUR', 0n)]);
+  const pay = { from: 'eu:ann', to: 'settlement:us:EUR', amount: 3n };
+  const half = await bank.transfer({ ...pay, labels: { from_cluster: 'eu' } });
+  await assert.rejects(bank.reverseTransaction(half.txId), { reason: 'HALF_OF_PAYMENT' });
+  await bank.reverseTransaction((await bank.transfer(pay)).txId);
+  assert.deepEqual(await balances('eu:ann'), [6n]);
 });
 
 test('a prefix without an open account is a lack of funds, and keeps its class', async () => {
@@ -80,7 +99,7 @@ test('a retry with a prefix gets its first outcome after a new grant, and after 
     assert.deepEqual([again.repeated, given(again)], [true, ['c:1 5', 'c:2 2']]);
     await assert.rejects(bank.spend({ ...job, txId: 'c-short' }), { shortfall: 4n });
     await assert.rejects(bank.reserve({ ...job, amount: 8n }), { name: 'IdConflictError', differs: ['amount'] });
-    await assert.rejects(bank.reserve({ ...job, from: { prefix: 'c:2' } }), { name: 'IdConflictError' });
+    await assert.rejects(bank.reserve({ ...job, from: { prefix: 'b:' } }), { name: 'IdConflictError' });
   }
   assert.deepEqual([(await bank.getBalance('c:0')).held, await balances('c:0')], [0n, [50n]]);
 });

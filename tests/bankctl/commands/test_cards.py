@@ -48,10 +48,10 @@ def test_write_is_shown_is_repeated_and_passes_the_audit_after_the_first_expiry(
     [
         ("hold extend stay", Exit.USAGE, "give an AMOUNT to add, --expires-in, or both"),
         ("hold extend stay 201", Exit.REFUSED, "201.00 needed"),
-        ("hold capture stay 501 --beyond-hold", Exit.REFUSED, "201.00 needed beyond the hold"),
-        ("hold capture stay --beyond-hold", Exit.USAGE, "--beyond-hold needs an AMOUNT"),
-        ("hold capture none 1 --beyond-hold", Exit.NOT_FOUND, "no hold has the id none"),
-        ("hold capture none 1 --beyond-hold --from ann", Exit.USAGE, "need each other"),
+        ("hold capture stay 501 --beyond-hold --tx-id tip", Exit.REFUSED, "201.00 needed beyond the hold"),
+        ("hold capture stay --beyond-hold --tx-id tip", Exit.USAGE, "--beyond-hold needs an AMOUNT"),
+        ("hold capture none 1 --beyond-hold --tx-id tip", Exit.NOT_FOUND, "no hold has the id none"),
+        ("hold capture none 1 --beyond-hold --from ann --tx-id tip", Exit.USAGE, "need each other"),
         ("hold capture stay 1 --from ann --to hotel", Exit.USAGE, "and --beyond-hold"),
     ],
 )
@@ -61,7 +61,7 @@ def test_mistake_is_explained(ask, line, exit, words):
 
 
 def test_export_has_extensions_and_what_was_beyond(ask, tmp_path):
-    for line in ("hold extend stay 60", *["hold capture stay 370 --beyond-hold --force"] * 2):
+    for line in ("hold extend stay 60", *[f"hold capture stay 370 --beyond-hold --force --tx-id {n}" for n in "ab"]):
         ask(line)
         assert ask(f"export {tmp_path}/all.csv").exit is Exit.OK
     rows = list(csv.DictReader((tmp_path / "all.csv").read_text().splitlines()))[-3:]

@@ -510,3 +510,18 @@ def test_an_old_refusal_is_explained_by_the_holds_of_then(ask):
     ask("hold release h")
     assert "(ann had 5.00 available: its balance was 500.00 and 495.00 was held)" in ask("status pay").out
     assert "hotel had open holds: 0.00 held, 495.00 incoming" in ask("status close").out
+
+
+@pytest.mark.parametrize(
+    ("flags", "exit"),
+    [
+        ("in/week=8", Exit.REFUSED),
+        ("none --velocity in/week=8", Exit.REFUSED),
+        ("in/week@+00:00=8", Exit.OK),
+    ],
+)
+def test_a_changed_limit_keeps_its_offset_and_so_its_count(ask, flags, exit):
+    ask("account update hotel --velocity in/week@+01:00=10")
+    ask("transfer acct1 hotel 9")
+    assert ask(f"account update hotel --velocity {flags}").exit is Exit.OK
+    assert ask("transfer acct1 hotel 2").exit is exit

@@ -6,7 +6,7 @@ import shlex
 import pytest
 
 from bankd.client import NO_FLOOR, SyncBankClient, legs
-from bankd.errors import Exit
+from bankd.errors import Exit, InvalidArgument
 from bankd.server.auth.callers import TOKEN_BYTES, hash_token, make_token
 from tests.bankctl.harness import Keyboard, bankctl
 from tests.project.manual.examples import ROOT
@@ -153,3 +153,14 @@ def test_a_tenant_that_adds_the_flags_of_the_manual_undoes_only_its_own_file(run
     [flags] = re.findall(r"`(--caller acme .*?)`", (ROOT / f"docs/finance/{page}.md").read_text())
     ran = run("ada", f"{undo} {flags.replace('acme', 'ada')}")
     assert (ran.exit, ran.err, gains()) == (Exit.OK, "", {"ada:ben": 1_00})
+
+
+def test_program_gets_the_same_refusal_of_several_callers(url, pay, gains):
+    pay("ada", "program", "ada:ben")
+    pay("bob", "program", "bob:zoe")
+    with SyncBankClient.from_url(url, token=TOKENS["admin"]) as bank:
+        plan = bank.plan_undo(labels={"batch": "program"})
+        with pytest.raises(InvalidArgument, match="1 by ada, 1 by bob: nothing was sent"):
+            bank.undo(plan)
+        assert gains() == {"ada:ben": 1_00, "bob:zoe": 1_00}
+        assert (bank.undo(plan, allow_several=True).ok, gains()) == (True, {})

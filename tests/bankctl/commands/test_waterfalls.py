@@ -64,7 +64,7 @@ def test_wrong_caps_and_missing_targets_are_errors_of_usage(ask):
         "waterfall cards 1 --to fees --at-most loan=4": "exactly once with --to",
         "waterfall cards 1 --to fees --at-most fees=4 --at-most fees=5": "twice",
         "waterfall cards 1 --to fees --at-most fees=0.001": "--at-most",
-        "spend --prefix an cards 1 --at-most ann=4": "exactly once with --from",
+        "spend --prefix an: cards 1 --at-most ann=4": "exactly once with --from",
     }.items():
         ran = ask(line)
         assert (ran.exit, said in ran.err) == (Exit.USAGE, True), ran.err

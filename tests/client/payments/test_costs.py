@@ -71,7 +71,7 @@ def test_late_captures_of_a_busy_source_are_found_through_the_target(bank, size_
     bank.submit([legs.open("ann", floor=NO_FLOOR), legs.open("shop"), legs.open("cafe")])
     bank.capture(hold := bank.hold("ann", "cafe", 9, reference="rare"))
     bill(bank, "first", 10)
-    bank.capture(hold, 2, beyond_hold=True)
+    bank.capture(hold, 2, beyond_hold=True, tx_id="excess")
     short = size_read(lambda: bank.list_payments(reference="rare"), 2)
     bill(bank, "second", 100)
     assert size_read(lambda: bank.list_payments(reference="rare"), 2) == pytest.approx(short, rel=0.1)

@@ -27,7 +27,7 @@ def test_calls_that_take_only_an_id_refuse_a_line(shop):
 def test_reconcile_finds_a_late_capture_by_the_reference_of_its_hold(shop):
     hold = shop.hold("ann", "shop", 80, reference="ORDER-1")
     shop.clock.advance(timedelta(days=8))
-    late = shop.capture(hold, 80, beyond_hold=True)
+    late = shop.capture(hold, 80, beyond_hold=True, tx_id="excess")
     assert books.reconcile(shop, "shop", [("ORDER-1", 80)], f"{late.time:%Y-%m}").open == ()
 
 

@@ -67,10 +67,11 @@ def test_retry_is_answered_although_the_caller_may_not_spend_a_new_account(clien
     assert client.spend(ANN, "shop", 1, tx_id="t").repeated
 
 
-def test_id_that_a_second_account_would_make_invalid_is_refused_at_once(client):
-    assert client.spend(Prefix("ann:a"), "shop", 1, tx_id="x" * 123).ok
+def test_id_that_a_second_account_would_make_invalid_is_refused_at_once(client, server):
+    server.bank.open_account("eve:a", 5)
+    assert client.spend(Prefix("eve:"), "shop", 1, tx_id="x" * 123).ok
     with pytest.raises(errors.InvalidArgument, match="at most 123 bytes"):
-        client.spend(Prefix("ann:a"), "shop", 1, tx_id="x" * 124)
+        client.spend(Prefix("eve:"), "shop", 1, tx_id="x" * 124)
 
 
 @async_client

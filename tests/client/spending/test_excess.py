@@ -109,7 +109,7 @@ def test_a_reservation_that_ends_during_the_call_is_not_charged_again(monkeypatc
     with reserved() as bank:
         meanwhile(monkeypatch, lambda client: operations.SpendingOperations.settle(client, "job", rival))
         with pytest.raises(errors.HoldNotOpen):
-            bank.settle("job", 150, beyond_hold=True, force=force)
+            bank.settle("job", 150, beyond_hold=True, tx_id="excess", force=force)
         assert balances(bank) == [100 - rival, 0, 1000]
 
 
@@ -117,8 +117,8 @@ def test_a_payment_during_a_forced_call_puts_no_earlier_source_into_debt(monkeyp
     with reserved() as bank:
         meanwhile(monkeypatch, lambda client: operations.SpendingOperations.spend(client, ["plan"], "shop", 15))
         with pytest.raises(errors.CheckFailed):
-            bank.settle("job", 2000, beyond_hold=True, force=True)
-        bank.settle("job", 2000, beyond_hold=True, force=True)
+            bank.settle("job", 2000, beyond_hold=True, tx_id="excess", force=True)
+        bank.settle("job", 2000, beyond_hold=True, tx_id="excess-2", force=True)
         assert balances(bank) == [0, 0, -915]
 
 
@@ -132,7 +132,7 @@ def test_a_hold_that_is_due_is_read_again_until_its_expiry_is_recorded(monkeypat
     with reserved() as bank:
         bank.clock.advance(2 * HOUR)
         monkeypatch.setattr(ClientLookups, "hold", answer_due_once)
-        bank.settle("job", 150, beyond_hold=True)
+        bank.settle("job", 150, beyond_hold=True, tx_id="excess")
         assert balances(bank) == [0, 0, 950]
 
 
@@ -170,7 +170,7 @@ def test_a_charge_after_the_expiry_is_undone_by_the_reference_on_the_legs_of_its
     with reserved() as bank:
         bank.submit(legs.reserve(SOURCES, "shop", 30, expires_in=HOUR, reference="order-2"), tx_id="other")
         bank.clock.advance(2 * HOUR)
-        bank.settle("other", 150, beyond_hold=True)
+        bank.settle("other", 150, beyond_hold=True, tx_id="excess")
         assert balances(bank) == [0, 0, 950]
         bank.undo(bank.plan_undo(reference="order-2"))
         assert balances(bank) == [100, 0, 1000]
@@ -188,7 +188,7 @@ def test_a_charge_counts_whole_and_as_one_payment(sources, force, has_expired):
         bank.update_account("paid", velocity=[Limit("out", "month", amount=500, count=1)])
         bank.reserve(sources, "shop", 10, tx_id="call", expires_in=HOUR)
         bank.clock.advance(2 * HOUR * has_expired)
-        bank.settle("call", 100, beyond_hold=True, force=force)
+        bank.settle("call", 100, beyond_hold=True, tx_id="excess", force=force)
         assert (used(bank, "paid"), balances(bank, ["paid"])) == ((100, 1), [900])
 
 
@@ -196,7 +196,7 @@ def test_an_earlier_source_gives_its_share_of_its_last_allowed_payment():
     with reserved() as bank:
         bank.update_account("plan", velocity=[Limit("out", "month", amount=15, count=1)])
         bank.reserve(SOURCES, "shop", 10, tx_id="call")
-        done = bank.settle("call", 100, beyond_hold=True, force=True)
+        done = bank.settle("call", 100, beyond_hold=True, tx_id="excess", force=True)
         assert [(leg.kind, leg.source, leg.amount) for leg in done.legs] == [
             ("extend", "plan", 0), ("check", "plan", 0), ("capture", "plan", 15), ("capture", "paid", 85),
         ]  # fmt: skip
@@ -212,7 +212,7 @@ def test_a_hold_that_takes_no_more_extensions_is_charged_once(parts, payments):
         for is_retry in False, True:
             assert bank.settle("call", 300, beyond_hold=True, tx_id="done").repeated == is_retry
         with pytest.raises(errors.HoldNotOpen):
-            bank.settle("call", 300, beyond_hold=True)
+            bank.settle("call", 300, beyond_hold=True, tx_id="excess")
         assert (used(bank, "paid"), balances(bank, ["paid"])) == ((300, payments), [700])
 
 
@@ -221,7 +221,7 @@ def test_a_partial_capture_during_a_forced_call_puts_no_earlier_source_into_debt
     with reserved() as bank:
         meanwhile(monkeypatch, lambda client: operations.TransactionOperations.submit(client, [part]))
         with pytest.raises(errors.CheckFailed):
-            bank.settle("job", 2000, beyond_hold=True, force=True)
+            bank.settle("job", 2000, beyond_hold=True, tx_id="excess", force=True)
         assert balances(bank) == [70, 0, 1000]
 
 
@@ -234,7 +234,7 @@ def test_an_undo_pays_back_or_names_a_charge_that_has_other_texts(sources, force
         bank.reserve(sources, "shop", 5, tx_id="call", expires_in=HOUR, **order)
         bank.clock.advance(2 * HOUR * has_expired)
         bank.settle("call", 150, beyond_hold=True, force=force, tx_id="done", **own_texts)
-        bank.settle("job", 90, beyond_hold=True, force=force, **own_texts)  # of another order
+        bank.settle("job", 90, beyond_hold=True, tx_id="excess", force=force, **own_texts)  # of another order
         plan = bank.plan_undo(holds=True, **order)
         bank.undo(plan)
         is_only_named = has_expired and len(sources) > 1 and not force

@@ -39,7 +39,7 @@ async def an_excess_needs_the_sources_and_the_target(admin, ann, shop, both):
         assert (await both.settle("job", 15, beyond_hold=True, tx_id="done")).repeated == is_retry
         assert await balances(admin) == [0, 95, 15]
     with pytest.raises(errors.HoldNotOpen):
-        await both.settle("job", 15, beyond_hold=True)
+        await both.settle("job", 15, beyond_hold=True, tx_id="excess")
 
 
 async def a_line_with_hidden_legs_does_not_refund_them(admin, ann, shop, both):

@@ -33,7 +33,9 @@ def test_an_amount_goes_back_to_the_last_sources_for_an_admin_and_for_the_payee(
             top_up(bank, sources, reserved)
             job = bank.reserve(sources, "shop", sum(reserved)).tx_id
             top_up(bank, sources, excess)
-            charge = bank.settle(job, sum(reserved + excess), beyond_hold=True, force=force).tx_id
+            charge = bank.settle(
+                job, sum(reserved + excess), beyond_hold=True, tx_id=f"paid-{number}", force=force
+            ).tx_id
             cents = [name for name, *parts in zip(sources, reserved, excess, strict=True) for _ in range(sum(parts))]
             whole = bank.get_transaction(charge), bank.get_transaction(job)
             for settlement, reservation in whole, map(as_payee_sees, whole):

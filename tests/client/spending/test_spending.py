@@ -8,6 +8,7 @@ import pytest
 
 from bankd import errors
 from bankd.client import NEVER, NO_FLOOR, Prefix, TransactionRequest, legs
+from bankd.sql import calls
 from bankd.testing import open_memory_bank
 from tests.client.spending.helpers import grant
 
@@ -129,7 +130,6 @@ def test_error_says_how_much_was_missing_in_all(bank, call):
         ([], 1, errors.InvalidArgument, "list of sources is empty"),
         (Prefix("bob:"), 1, errors.InvalidArgument, "no account begins with 'bob:'"),
         (Prefix("ann:*"), 1, errors.InvalidArgument, "nothing was sent .* a prefix takes no "),
-        (Prefix("sh"), 1, errors.InvalidArgument, "no account other than the target"),
         (Prefix("@"), 1, errors.InvalidArgument, "no account"),
         (ANN, 0, errors.InvalidArgument, "amount must be 1 or more"),
         (ANN, 1.5, TypeError, "amount must be an int"),
@@ -177,15 +177,17 @@ def test_prefix_leaves_out_other_currencies(bank, default, named):
     bank.submit([legs.open(one, currency="CHF", floor=-50) for one in ("ann:francs", "shop:francs")])
     assert given(bank.spend(ANN, "shop", 1, currency=named)) == [("ann:winter", 1), ("ann:spring", 0), ("ann:paid", 0)]
     assert given(bank.spend(ANN, "shop:francs", 1, currency="CHF")) == [("ann:francs", 1)]
+    bank.create_account("eve:francs", currency="CHF", floor=-50)
     with pytest.raises(errors.CurrencyMismatch):
-        bank.spend(Prefix("ann:f"), "shop", 1, currency=named)
+        bank.spend(Prefix("eve:"), "shop", 1, currency=named)
 
 
 def test_customer_whose_credit_has_all_ended_has_insufficient_funds_under_a_used_id(bank):
-    bank.create_account("ann:w-closed", state="closed")
+    grant(bank, "eve:winter", 10, spend_until=FEBRUARY)
+    bank.create_account("eve:closed", state="closed")
     bank.clock.set(FEBRUARY)
     with pytest.raises(errors.InsufficientFunds):
-        bank.spend(Prefix("ann:w"), "shop", 1, tx_id="t")
+        bank.spend(Prefix("eve:"), "shop", 1, tx_id="t")
     assert bank.get_transaction("t").reason.name == "ACCOUNT_EXPIRED"
 
 
@@ -276,7 +278,7 @@ def test_refused_payment_stays_refused_after_a_new_grant(bank):
         ({"memo": "other"}, "memo"),
         ({"labels": {"a": "b"}}, "labels"),
         ({"target": "ann:paid"}, None),
-        ({"sources": Prefix("ann:w")}, None),
+        ({"sources": Prefix("eve:")}, None),
         ({"sources": ["ann:new", "ann:paid"]}, None),
         ({"tx_id": "t#1"}, None),
     ],
@@ -285,6 +287,7 @@ def test_another_payment_under_a_used_id_is_a_conflict(bank, other, differs):
     payment = {"sources": ANN, "target": "shop", "amount": 15, "tx_id": "t"}
     bank.spend(**payment)
     new_grant(bank)
+    grant(bank, "eve:paid", 100)
     with pytest.raises(errors.IdConflict) as raised:
         bank.spend(**payment | other)
     assert differs is None or differs in raised.value.differs
@@ -359,3 +362,26 @@ def test_overdrawn_account_takes_nothing_from_what_the_others_have_available(ban
     bank.transfer("bob:b", "shop", 3, force=True)
     [total] = bank.sum_balances(prefix="bob:").sums
     assert (total.balance, total.available) == (2, 5)
+
+
+def test_prefix_that_selects_only_the_target_has_no_sources(bank):
+    bank.create_account("eve:paid")
+    with pytest.raises(errors.InvalidArgument, match="no account other than the target"):
+        bank.spend(Prefix("eve:"), "eve:paid", 1)
+
+
+@pytest.mark.parametrize("prefix", ["user:1", "ann", "zoe\u0308", "名"])
+def test_prefix_without_a_separator_spends_nothing(bank, prefix):
+    grant(bank, f"{prefix}2:paid", 100)
+    for call in bank.spend, bank.try_spend, bank.reserve, calls.spend, calls.reserve:
+        with pytest.raises(ValueError, match="end it with a separator"):
+            call(Prefix(prefix), "shop", 30)
+    assert bank.get_balance(f"{prefix}2:paid").available == 100
+
+
+def test_charge_beyond_a_hold_needs_an_id(bank):
+    bank.reserve(["ann:paid"], "shop", 10, tx_id="job")
+    for call in bank.capture, bank.settle:
+        with pytest.raises(ValueError, match="pass a tx_id"):
+            call("job", 15, beyond_hold=True)
+    assert bank.get_balance("shop").balance == 0

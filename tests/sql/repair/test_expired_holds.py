@@ -197,7 +197,7 @@ def test_hold_that_a_lost_payment_had_ended_is_not_charged_again(app, ledger, re
         bank = restore(days, HOLD)
         assert repaired(app, bank) == ["resend first"]
         with pytest.raises(errors.HoldNotOpen) if is_ended else nullcontext():
-            bank.settle("h", 7, beyond_hold=True)
+            bank.settle("h", 7, beyond_hold=True, tx_id="excess")
         assert balances_of(bank)["bob"] == paid + (0 if is_ended else 7)
 
 
@@ -243,7 +243,7 @@ def test_pending_capture_that_was_refunded_does_without_its_expired_hold(app, le
     assert lines(app.outbox.repair()) == ["send bill", "resend refund", "record bill", "check bill"]
     assert balances_of(bank) == {"ann": 170 - amount, "bob": amount - 70, "cy": 0}
     with pytest.raises(errors.HoldNotOpen) if is_ended else nullcontext():
-        bank.settle("h", 7, beyond_hold=True)
+        bank.settle("h", 7, beyond_hold=True, tx_id="excess")
 
 
 @pytest.mark.slow
@@ -257,7 +257,7 @@ def test_capture_beyond_a_hold_empties_it_only_before_its_expiry(app, ledger, re
         assert app.outbox.repair().ok
     for one in ledger, bank:
         with pytest.raises(errors.HoldNotOpen) if is_ended else nullcontext():
-            one.settle("h", 7, beyond_hold=True)
+            one.settle("h", 7, beyond_hold=True, tx_id="excess")
 
 
 @pytest.mark.nightly
@@ -276,7 +276,7 @@ def test_refunded_pending_capture_ends_its_hold_after_a_kill_at_any_point(app, l
             app.outbox.flush()
             assert (app.outbox.repair().ok, balances_of(app.client)) == (True, balances_of(ledger))
             with pytest.raises(errors.HoldNotOpen):
-                app.client.settle("h", 7, beyond_hold=True)
+                app.client.settle("h", 7, beyond_hold=True, tx_id="excess")
         if finished:
             break
     assert point > 30
@@ -289,7 +289,7 @@ def test_refund_of_a_pending_capture_without_an_amount_gets_an_answer_that_works
     assert EXPIRED in said
     follow(app, "dismiss('refund')")
     assert (lines(app.outbox.repair()), app.outbox.flush()) == (["leave bill"], True)
-    bank.reverse_transaction(bank.settle("h", 80, beyond_hold=True), amount=70)
+    bank.reverse_transaction(bank.settle("h", 80, beyond_hold=True, tx_id="excess"), amount=70)
     assert balances_of(bank) == balances_of(ledger)
 
 
@@ -309,7 +309,7 @@ def test_second_run_knows_what_the_first_has_resent_for_a_hold(app, ledger, rest
     bank.create_account("new")
     assert repaired(app, bank) == ["resend gift", "resend last"]
     with pytest.raises(errors.HoldNotOpen) if is_ended else nullcontext():
-        bank.settle("h", 7, beyond_hold=True)
+        bank.settle("h", 7, beyond_hold=True, tx_id="excess")
     assert balances_of(bank)["bob"] == (80 if is_ended else 87)
 
 

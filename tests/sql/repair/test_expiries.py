@@ -7,13 +7,13 @@ from unittest.mock import patch
 import attrs
 import pytest
 
-from bankd import Prefix, errors, legs
+from bankd import errors, legs
 from bankd.client import TransactionRequest
 from bankd.errors import Code, Refusal
 from bankd.sql import calls
 from bankd.sql.core.bank import Bank
 from bankd.sql.core.repair import replaying
-from tests.sql.apps import balances_of, move, once
+from tests.sql.apps import balances_of, move, once, spend_from
 from tests.sql.repair.support import DAY, EXPIRED, HOLD, PAIR, history, lines, pay_with, repaired
 
 pytestmark = once
@@ -69,7 +69,7 @@ def test_expired_hold_takes_a_late_charge_unless_a_lost_payment_had_ended_it(app
     assert balances_of(bank) == balances_of(ledger)
     for number, (_, _, is_ended) in enumerate(table, 1):
         with pytest.raises(errors.HoldNotOpen) if is_ended else nullcontext():
-            bank.settle(f"h{number}", 1, beyond_hold=True)
+            bank.settle(f"h{number}", 1, beyond_hold=True, tx_id=f"excess-{number}")
 
 
 def test_release_follows_after_a_crash_unless_the_bank_lacks_the_hold(app, ledger, restore):
@@ -110,7 +110,7 @@ def test_only_a_pending_entry_that_needs_its_expired_hold_for_money_is_pointed_o
         "settlement of nothing": (calls.settle("h", 0), False),
         "settlement of no hold": (calls.settle("typo", 5), False),
         "capture of no hold": ([legs.capture("typo", 5, **PAIR)], False),
-        "spending": (calls.spend(Prefix("an"), "bob", 1), False),
+        "spending": (spend_from("an", "bob", 1), False),
     }
     for tx_id, (payment, _) in table.items():
         app.promise(tx_id, payment, labels={"hold": "a", "reservation": "b"})

@@ -89,7 +89,7 @@ def test_refund_of_one_leg_proves_that_a_pending_capture_was_paid(app, ledger, r
     assert lines(app.outbox.repair()) == ["send bill", "resend refund", "ask bill"]
     assert balances_of(bank) == {"ann": 50, "bob": 50, "cy": 0}
     assert reason_of(Pending, app.outbox.send, "bill") == "IN_QUESTION"
-    assert reason_of(errors.HoldNotOpen, bank.settle, "h", 7, beyond_hold=True) == "HOLD_NOT_OPEN"
+    assert reason_of(errors.HoldNotOpen, bank.settle, "h", 7, beyond_hold=True, tx_id="excess") == "HOLD_NOT_OPEN"
 
 
 def test_question_names_only_the_unsent_capture_that_could_have_brought_the_money(app, ledger, restore):

@@ -89,7 +89,7 @@ def test_hold_that_two_outboxes_had_emptied_ends_after_one_has_begun_alone(app, 
     bank = restore(2, HOLD)
     assert (app.outbox.repair().ok, app.outbox.repair(game).ok) == (False, True)
     with pytest.raises(errors.HoldNotOpen):
-        bank.settle("h", 7, beyond_hold=True)
+        bank.settle("h", 7, beyond_hold=True, tx_id="excess")
 
 
 @pytest.mark.nightly

@@ -138,7 +138,7 @@ def test_the_list_of_a_day_reads_a_bounded_number_of_later_captures(tmp_path, mo
         bank.submit([*map(legs.release, holds.values())])
         clock.move_to(FRIDAY)
         bank.submit([legs.capture("other", 1, beyond_hold=True, source="pool", target="shop")] * 100)
-        bank.capture(holds["seller"], 4_00, beyond_hold=True)
+        bank.capture(holds["seller"], 4_00, beyond_hold=True, tx_id="excess")
     pages, list_rows = [], NodeReads.list_rows
     monkeypatch.setattr(NodeReads, "list_rows", lambda *given: pages.append(given) or list_rows(*given))
     with console(tmp_path, **READERS) as web:

@@ -21,6 +21,7 @@ from bankd.client.rules.totals import is_charge
 from bankd.client.spending.sources import Prefix
 from bankd.client.toolkit.answers import wildcard_note
 from bankd.client.transaction_results import Transaction
+from bankd.core.labels import FROM_CLUSTER_LABEL
 from bankd.core.ledger.validation import refuse
 from bankd.errors import (
     BankError,
@@ -32,7 +33,7 @@ from bankd.errors import (
     NotATransfer,
     Refusal,
 )
-from bankd.types import REVERSALS_MAX, LegKind
+from bankd.types import REVERSALS_MAX, SETTLEMENT_PREFIX, LegKind
 
 LISTED_LEGS_MAX: Final = 20
 # The web API puts its own words in place of these.
@@ -203,6 +204,19 @@ def several_legs(error: NotATransfer) -> NotATransfer:
         return error
     cause = f"{error.metadata['client_tx_id']} has several legs, so an amount needs reverse_transaction"
     return NotATransfer(attrs.evolve(error.refusal, message=f"{cause} (give it the amount, and the payer who gets it)"))
+
+
+def as_half_of_payment(legs: Sequence[Transfer]) -> InvalidArgument | None:
+    """Return the error for reversing these legs if one is a step of a payment between clusters, or else None."""
+    for leg in legs:
+        has_settlement_account = leg.source.startswith(SETTLEMENT_PREFIX) or leg.target.startswith(SETTLEMENT_PREFIX)
+        if has_settlement_account and FROM_CLUSTER_LABEL in leg.labels:
+            message = (
+                f"{leg.tx_id} is one half of a payment between two clusters, and the other half would stay: nothing "
+                "was sent (to refund it, make a new payment between the clusters)"
+            )
+            return InvalidArgument(refuse("HALF_OF_PAYMENT", message, reverses=leg.tx_id))
+    return None
 
 
 def check_left(original: Transfer, amount: int) -> None:

@@ -82,6 +82,8 @@ def select(original: Transaction, refund: Refund) -> Selection:
     """
     legs = refund.legs_in(original)
     charges = [*filter(is_charge, legs)]
+    if error := refusals.as_half_of_payment(charges):
+        raise error
     if unknown := _named_wrongly(refund, legs):
         raise refusals.no_charge(original, min(unknown))
     if isinstance(refund.legs, Mapping):

@@ -142,3 +142,10 @@ function nameOf({ txId }: RecordedTransaction, { legs, party }: Refund): string 
 function asSeen(original: RecordedTransaction): string {
   return hasAllLegs(original) ? '' : ' as far as this caller can see';
 }
+
+/** `leg` is a step of a payment between clusters. */
+export function halfOfPayment(leg: Row): BankError {
+  const advice = 'to refund it, make a new payment between the clusters';
+  const message = `${leg.txId} is one half of a payment between two clusters, and the other half would stay: nothing was sent (${advice})`;
+  return invalid('HALF_OF_PAYMENT', message, { reverses: leg.txId });
+}

@@ -40,6 +40,8 @@ type Pools = ReadonlyMap<string, Pool>;
 export function select(original: RecordedTransaction, refund: Refund): Selection {
   const legs = refund.legsIn(original);
   const charges = legs.filter(isCharge);
+  const half = charges.find(({ from, to, labels }) => 'from_cluster' in labels && [from, to].some((account) => account.startsWith('settlement:')));
+  if (half) throw refusals.halfOfPayment(half);
   const [unknown] = namedWrongly(refund, legs).sort();
   if (unknown !== undefined) throw refusals.noCharge(original, unknown);
   if (refund.amounts) return fixed(exactly(charges, refund.amounts));
