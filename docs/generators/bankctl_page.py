@@ -1,13 +1,33 @@
 """Print the reference of bankctl from its commands. `make docs` runs this, and test_docs.py checks it."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Sequence
 
 from bankctl.parsing.command import Command
+from bankctl.parsing.global_flags import REMOTE
 from bankctl.program import PROGRAM
 from bankd.base.terminal.help import usage_line
 from bankd.base.terminal.parameters import Option
+from docs.generators.flags import FlagGroup, anchor_of, code, flag_groups, parameter_parts, table
 
-FLAG_COLUMNS = ("flag", "meaning", "default", "environment")
+USUAL_TIMEOUT_S = 5  # The page names this limit once, and any other at its command.
+CONNECTION_FLAGS = "[connection flags](#connection-flags)"
+# For each heading, its flags by a command that has them.
+SHARED_FLAGS = {
+    "flags for reads": {
+        "history": "--read --since --until --timezone --limit --kind --wide",
+        "balance": "--by",
+    },
+    "flags for writes": {
+        "spend": "--tx-id --memo --reference --value-date --allow-future-dates --label",
+        "hold create": "--currency --up-to --force --expires-in",
+    },
+    "flags for several payers": {"spend": "--from --at-most --prefix --currency"},
+    "flags for account settings": {"account update": "--floor --ceiling --state --velocity --spend-until --timezone"},
+    "flags for reports": {"report journal": "--month --since --until --timezone --by --at-index --chart"},
+    "flags for input files": {"batch": "--format --sheet --encoding --column --ignore --decimal-mark --units"},
+    "flags for confirmation": {"period close": "--dry-run --confirm --yes"},
+    "flags for membership changes": {"cluster add-node": "--address --dry-run"},
+}
 PAGE_HEAD = """\
 # bankctl
 
@@ -20,7 +40,7 @@ Flags may stand anywhere after `bankctl`, and `--` ends them. A flag wins over i
 over the [context](#context-add) in use, and the context over the default. A flag that is given twice with different
 values is an error, unless it may be repeated. Join a value that looks like a flag with `=`, as in `--memo=-q`.
 A context that you name is refused if `BANKCTL_ENDPOINTS` has other addresses.
-A flag that has no effect causes a warning on stderr, also with `-q`.
+A flag that has no effect, or that the command ignores, causes a warning on stderr, also with `-q`.
 With `-o json` stderr has at most one object: `{"warning": "..."}`, or the error with `warning` in its `metadata`.
 
 `--endpoints` also takes the [URL of a program](../guide/python.md#open-the-bank), such as
@@ -56,48 +76,59 @@ Both `bankctl` and [`bankd`](bankd.md) use these:
 
 def bankctl_page() -> str:
     commands = [command for command in PROGRAM.leaves() if isinstance(command, Command)]
-    contents = table(("command", "what it does"), map(contents_row, commands))
-    flags = table(FLAG_COLUMNS, map(flag_row, PROGRAM.shared_flags))
-    head = f"{PAGE_HEAD}\n## Flags of every command\n\n{flags}\n## Commands\n\n{contents}"
-    sections = ("\n".join(command_section(command)) for command in commands)
-    return "\n".join([head, *sections])
+    groups = flag_groups(SHARED_FLAGS, commands)
+    parts = [
+        PAGE_HEAD,
+        *global_flags_section(),
+        "## Shared flags\n\nSeveral commands take these flags. Each command below names the ones that it takes.\n",
+        *(group.section for group in groups),
+        "## Commands\n",
+        table(("command", "what it does"), map(contents_row, commands)),
+        *(part for command in commands for part in command_section(command, groups)),
+    ]
+    return "\n".join(parts)
+
+
+def global_flags_section() -> Iterator[str]:
+    columns = ("flag", "meaning", "default", "environment")
+    yield "## Flags of every command\n"
+    yield "### Connection flags\n"
+    yield table(columns, (global_flag_row(flag) for flag in PROGRAM.shared_flags if flag.word in REMOTE))
+    yield f"Without `--timeout`, a command gives up after {USUAL_TIMEOUT_S} s, unless its section says otherwise.\n"
+    yield "### Flags for output and help\n"
+    yield table(columns, (global_flag_row(flag) for flag in PROGRAM.shared_flags if flag.word not in REMOTE))
+
+
+def global_flag_row(flag: Option) -> tuple[str, str, str, str]:
+    return code(flag.typed), flag.help, code(flag.default_text), code(flag.envvar)
 
 
 def contents_row(command: Command) -> tuple[str, str]:
-    return f"[{command.typed}](#{'-'.join(command.path)})", command.summary
+    return f"[{command.typed}]({anchor_of(command.typed)})", command.summary
 
 
-def command_section(command: Command) -> Iterator[str]:
+def command_section(command: Command, groups: Sequence[FlagGroup]) -> Iterator[str]:
     yield f"### {command.typed}\n\n`{usage_line(PROGRAM, command)}`\n\n{command.sentence}\n"
     if command.about:
         yield f"{command.about}\n"
-    if command.arguments:
-        yield table(("argument", "meaning"), ((f"`{a.metavar}`", a.help) for a in command.arguments))
-    if command.flags:
-        yield table(FLAG_COLUMNS, map(flag_row, command.flags))
-    yield f"{time_limit(command)}\n"
+    yield from parameter_parts(command, groups)
+    if command.ignores:
+        yield f"It ignores {ignored_flags(command)}.\n"
+    if "--timeout" not in command.ignores and command.timeout_s != USUAL_TIMEOUT_S:
+        limit = "has no time limit" if command.timeout_s is None else f"gives up after {command.timeout_s:g} s"
+        yield f"Without `--timeout` it {limit}.\n"
     examples = "\n".join(f"bankctl {example}" for example in command.examples)
     yield f"```text\n{examples}\n```\n"
 
 
-def flag_row(flag: Option) -> tuple[str, str, str, str]:
-    return f"`{flag.typed}`", flag.help, code(flag.default_text), code(flag.envvar)
-
-
-def code(text: str | None) -> str:
-    return f"`{text}`" if text else ""
-
-
-def time_limit(command: Command) -> str:
-    limit = "has no time limit" if command.timeout_s is None else f"gives up after {command.timeout_s:g} s"
-    if command.ignores:
-        return f"It ignores {', '.join(map(code, command.ignores))}, with a warning."
-    return f"Without `--timeout` it {limit}."
-
-
-def table(columns: tuple[str, ...], rows: Iterable[tuple[str, ...]]) -> str:
-    lines = [columns, ("---",) * len(columns), *rows]
-    return "".join(f"| {' | '.join(cells)} |\n" for cells in lines)
+def ignored_flags(command: Command) -> str:
+    """Name the global flags that a command ignores. If those are most connection flags, name the exceptions."""
+    used = [code(word) for word in REMOTE if word not in command.ignores]
+    if len(used) > len(REMOTE) / 2:
+        return " and ".join(map(code, command.ignores))
+    connection = f"the {CONNECTION_FLAGS}" + (f" except {' and '.join(used)}" if used else "")
+    others = [code(word) for word in command.ignores if word not in REMOTE]
+    return f"{', '.join(others)} and {connection}" if others else connection
 
 
 if __name__ == "__main__":

@@ -1,9 +1,18 @@
 """Print the reference of bankd from its commands. `make docs` runs this, and test_docs.py checks it."""
 
-from bankd.base.terminal.command_line import Group
+from collections.abc import Iterator, Sequence
+
+from bankd.base.terminal.command_line import Command, Group
 from bankd.base.terminal.help import usage_line
 from bankd.cli.program import PROGRAM
+from docs.generators.flags import FlagGroup, flag_groups, parameter_parts
 
+# For each heading, its flags by a command that has them.
+SHARED_FLAGS = {
+    "general flags": {"serve": "--set --no-backup-wait", "verify": "-o"},
+    "flags for certificates": {"cert client": "--dir --host --days --replace"},
+    "flags for tokens": {"token add": "--file --token-file"},
+}
 HEAD = """\
 # bankd
 
@@ -17,27 +26,31 @@ print](../internals/storage.md#what-verify-and-inspect-print).
 Flags may stand anywhere after `bankd`, and `--` ends them. Join a value that begins with a hyphen to its flag, as in
 `--account=-x`. An empty value is an error. So is a flag that is given twice with different values, unless it may be
 repeated. A flag that has no effect causes a warning on stderr.
+
+## Shared flags
+
+Several commands take these flags. Each command below names the ones that it takes.
 """
 
 
-def meaning(flag):
-    return f"{flag.help}; default: {flag.default_text}" if flag.default_text else flag.help
-
-
-def section(command):
-    heading = f"\n#{'#' * len(command.path)} {command.typed}\n\n"
+def section(command: Command | Group, groups: Sequence[FlagGroup]) -> Iterator[str]:
+    yield f"{'#' * (len(command.path) + 1)} {command.typed}\n"
     if isinstance(command, Group):
-        return f"{heading}{command.sentence}\n" + "".join(map(section, command.leaves()))
-    rows = [f"| `{argument.metavar}` | {argument.help} |" for argument in command.arguments]
-    rows += [f"| `{flag.typed}` | {meaning(flag)} |" for flag in command.flags if not flag.hidden]
-    table = "\n".join(["| argument or flag | meaning |", "|---|---|", *rows]) if rows else ""
-    examples = "\n".join(["```text", *(f"bankd {example}" for example in command.examples), "```\n"])
-    parts = [f"`{usage_line(PROGRAM, command)}`", command.sentence, command.about, table, examples]
-    return heading + "\n\n".join(filter(None, parts))
+        yield f"{command.sentence}\n"
+        for member in command.leaves():
+            yield from section(member, groups)
+        return
+    yield f"`{usage_line(PROGRAM, command)}`\n\n{command.sentence}\n"
+    if command.about:
+        yield f"{command.about}\n"
+    yield from parameter_parts(command, groups)
+    yield "\n".join(["```text", *(f"bankd {example}" for example in command.examples), "```\n"])
 
 
-def bankd_page():
-    return HEAD + "".join(section(PROGRAM.member(name)) for name in PROGRAM.names())
+def bankd_page() -> str:
+    groups = flag_groups(SHARED_FLAGS, PROGRAM.leaves())
+    commands = (part for name in PROGRAM.names() for part in section(PROGRAM.member(name), groups))
+    return "\n".join([HEAD, *(group.section for group in groups), *commands])
 
 
 if __name__ == "__main__":

@@ -49,8 +49,10 @@ COMMANDS = {
 
 
 def test_table_has_every_command_with_the_flag():
-    sections = re.split(r"^### ", (ROOT / "docs/reference/bankctl.md").read_text(), flags=re.MULTILINE)
-    assert {one.partition("\n")[0] for one in sections if "\n| `--read " in one} == COMMANDS.keys()
+    commands = (ROOT / "docs/reference/bankctl.md").read_text().partition("\n## Commands\n")[2]
+    sections = re.split(r"^### ", commands, flags=re.MULTILINE)
+    listed = re.compile(r"^\| `--read |\[`--read`\]", re.MULTILINE)  # in a row of its own, or as a shared flag
+    assert {one.partition("\n")[0] for one in sections if listed.search(one)} == COMMANDS.keys()
 
 
 @pytest.mark.parametrize("line", [f"{command} {words}" for command in COMMANDS for words in COMMANDS[command]])

@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from bankctl.program import PROGRAM as BANKCTL
+from bankd.cli.program import PROGRAM as BANKD
 from bankd.errors import Exit
 from docs.generators.bankctl_page import bankctl_page
 from docs.generators.bankd_page import bankd_page
@@ -83,6 +85,20 @@ def test_reference_of_bankctl_is_what_its_table_says():
 
 def test_reference_of_bankd_is_what_its_commands_say():
     assert (ROOT / "docs/reference/bankd.md").read_text() == bankd_page(), "run `make docs`"
+
+
+@pytest.mark.parametrize("program", [BANKCTL, BANKD], ids=lambda program: program.name)
+def test_reference_explains_each_flag_at_its_command_or_behind_a_link(program):
+    _, *parts = re.split(r"^#+ (.*)\n", (FOLDER / f"{program.name}.md").read_text(), flags=re.MULTILINE)
+    sections = {title.lower().replace(" ", "-"): text for title, text in zip(parts[::2], parts[1::2], strict=True)}
+    for command in program.leaves():
+        section = sections["-".join(command.path)]
+        links = dict(re.findall(r"\[`(-[\w-]+)`\]\(#([\w-]+)\)", section))
+        assert links.keys() <= {flag.word for flag in command.flags}, command.typed
+        for flag in command.flags:
+            explanation = sections[links[flag.word]] if flag.word in links else section
+            default = f"; default: `{flag.default_text}`" if flag.default_text else ""
+            assert flag.hidden or f"| `{flag.typed}` | {flag.help}{default}" in explanation, (command.typed, flag.word)
 
 
 def test_reference_of_python_is_what_the_docstrings_say():
