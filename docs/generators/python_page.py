@@ -9,6 +9,7 @@ line has. So a new public name enters the reference by itself. Constants are des
 `__doc__` behind it, the module's docstring comes first. import_paths.py decides which names are public.
 
 Signatures come from the text of the sources, which has the names of aliases and constants, and the comments of fields.
+The client's calls show a keyword argument without its type if the outline lists it under "Common arguments".
 """
 
 import ast
@@ -31,6 +32,8 @@ from docs.generators.import_paths import import_table
 FOLDER = DOCS / "reference"
 OUTLINE = Path(__file__).with_suffix(".txt")
 SIGNATURE_COLUMNS_MAX = 88
+COMMON_SECTION = OUTLINE.read_text().partition("## Common arguments\n")[2].partition("\n## ")[0]
+COMMON_ARGUMENTS = re.findall(r"^- `(\w+: .*? = .*?)`", COMMON_SECTION, re.MULTILINE)
 # Headings call the clients as the guides do. With the names of their classes, the site would cut the headings off.
 VARIABLES = {"SyncBankClient": "bank", "SyncClusterAdmin": "cluster"}
 SECTION = re.compile(r"^(Args|Attributes|Raises|Returns|Yields):\n((?: .*\n?)+)", re.MULTILINE)
@@ -101,8 +104,25 @@ def parameters_of(arguments):
     return [parameter for parameter in parameters if parameter.partition(":")[0] not in ("self", "cls")]
 
 
-def signature(name, node, result=""):
+def common_arguments_of(function: FunctionType) -> list[str]:
+    """Return the common arguments that a function has with the same type and default.
+
+    Only keywords count, because a signature lists them out of order. Outside the client, the same names have other
+    meanings: the outbox makes no `tx_id`, and an archive has no default timeout.
+    """
+    if not inspect.unwrap(function).__module__.startswith("bankd.client."):
+        return []
+    node = definition_of(function)
+    keywords = {argument.arg for argument in node.args.kwonlyargs}
     parameters = parameters_of(node.args)
+    return [common for common in COMMON_ARGUMENTS if common in parameters and common.partition(":")[0] in keywords]
+
+
+def signature(name, node, result="", common=()):
+    parameters = [parameter for parameter in parameters_of(node.args) if parameter not in common]
+    if common:
+        position = len(parameters) - bool(node.args.kwarg)
+        parameters.insert(position, ", ".join(re.sub(r": .* = ", "=", argument) for argument in common))
     text = f"{name}({', '.join(parameters)}){result}"
     if len(text) > SIGNATURE_COLUMNS_MAX:
         text = "\n".join([f"{name}(", *(f"    {parameter}," for parameter in parameters), f"){result}"])
@@ -119,9 +139,10 @@ def function_parts(title, function):
         f"@{name}\n" for name in map(ast.unparse, node.decorator_list) if name.endswith(("method", "manager"))
     ]
     yield f"### `{title}`"
-    yield signature(f"{''.join(decorators)}{keyword} {title.rpartition('.')[2]}", node, f" -> {result}")
+    common = common_arguments_of(function)
+    yield signature(f"{''.join(decorators)}{keyword} {title.rpartition('.')[2]}", node, f" -> {result}", common)
     yield prose(function.__doc__)
-    yield f"TYPES {title.partition('.')[0]} {ast.unparse(node.args)} {result}"
+    yield f"TYPES {title.partition('.')[0]} {ast.unparse(node.args)} {result} {'COMMON' if common else ''}"
 
 
 def default_of(field):
@@ -234,6 +255,8 @@ def with_links(name, pages):
         module, *words = re.findall(r"\w+", line[1])
         titles = dict.fromkeys(f"{module}.{word}" if f"{module}.{word}" in targets else word for word in words)
         linked = [f"[`{title}`]({targets[title]})" for title in titles if title in targets]
+        if "COMMON" in words:
+            linked.append(f"[common arguments]({'' if name == 'python-api.md' else 'python-api.md'}#common-arguments)")
         return f"See {', '.join(linked)}.\n\n" if linked else ""
 
     return TYPES_LINE.sub(links, pages[name])

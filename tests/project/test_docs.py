@@ -2,8 +2,11 @@
 are cited.
 """
 
+import ast
 import importlib
+import inspect
 import re
+from annotationlib import Format
 from collections import Counter
 from functools import cache
 from pathlib import Path
@@ -11,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from bankctl.program import PROGRAM as BANKCTL
+from bankd import SyncBankClient
 from bankd.cli.program import PROGRAM as BANKD
 from bankd.errors import Exit
 from docs.generators.bankctl_page import bankctl_page
@@ -104,6 +108,17 @@ def test_reference_explains_each_flag_at_its_command_or_behind_a_link(program):
 def test_reference_of_python_is_what_the_docstrings_say():
     for path, page in python_pages().items():
         assert path.read_text().splitlines() == page.splitlines(), "run `make docs`"
+
+
+def test_reference_of_python_shows_every_argument_of_each_call():
+    page = (FOLDER / "python-api.md").read_text()
+    signatures = re.findall(r"^#### `bank\.(\w+)`\n\n```python\n(.*?)\n```", page, re.MULTILINE | re.DOTALL)
+    assert len(signatures) > 40
+    for name, signature in signatures:
+        [function] = ast.parse(f"{signature}: ...").body
+        shown = {node.arg for node in ast.walk(function) if isinstance(node, ast.arg)}
+        code = inspect.unwrap(getattr(SyncBankClient, name))
+        assert shown == inspect.signature(code, annotation_format=Format.STRING).parameters.keys() - {"self"}, name
 
 
 @pytest.mark.parametrize("module_name", MODULES)
