@@ -151,8 +151,8 @@ def default_of(field):
     return field.value
 
 
-def field_item(cls, node):
-    """Return the line of a field, a property or a member of an enum, with the comment behind or above it."""
+def field_item(cls, node, description=""):
+    """Return the line of a field, a property or a member of an enum, with its `description` or its comment."""
     declaration = name_of(node)
     if isinstance(node, ast.FunctionDef):
         declaration += f": {ast.unparse(node.returns)}"
@@ -166,8 +166,18 @@ def field_item(cls, node):
         comment = re.search(r"  # (?!noqa|type:)(.*)", lines[node.end_lineno - 1])
         above = list(takewhile(lambda line: line.startswith("    # "), reversed(lines[: node.lineno - 1])))
         text = comment[1] if comment else " ".join(line.removeprefix("    # ") for line in reversed(above))
+        text = " ".join(filter(None, [description, text]))
         text = f"- {text}" if text else ""
     return f"- `{declaration}` {text}".rstrip()
+
+
+def without_attributes(docstring: str, fields: list[str]) -> tuple[str, dict[str, str]]:
+    """Take the section "Attributes" out of a docstring, and return its texts by name, if it describes only `fields`."""
+    for section in SECTION.finditer(docstring):
+        items = re.findall(r"^(\w+): (.*(?:\n .*)*)", textwrap.dedent(section[2]), re.MULTILINE)
+        if section[1] == "Attributes" and all(name in fields for name, _ in items):
+            return docstring.replace(f"\n{section[0]}", ""), dict(items)
+    return docstring, {}
 
 
 def class_parts(title, cls, choice):
@@ -182,10 +192,12 @@ def class_parts(title, cls, choice):
             yield f'Its `reason` is "{cls.reason}".'
     elif "__init__" in names:
         yield signature(title, members["__init__"])
-    yield prose(ast.get_docstring(definition))
-    if fields := [field_item(cls, members[name]) for name in names if name not in methods]:
+    fields = [name for name in names if name not in methods]
+    docstring, descriptions = without_attributes(ast.get_docstring(definition) or "", fields)
+    yield prose(docstring)
+    if fields:
         yield "**Values:**" if issubclass(cls, Enum) else "**Fields:**"
-        yield "\n".join(fields)
+        yield "\n".join(field_item(cls, members[name], descriptions.get(name, "")) for name in fields)
     for name in methods:
         if name != "__init__":
             heading, *parts = function_parts(f"{VARIABLES.get(title, title)}.{name}", getattr(cls, name))
