@@ -32,7 +32,7 @@ from bankd.base.terminal.terminal import Progress
 from bankd.base.text.spreadsheet import for_spreadsheet
 from bankd.base.text.units import format_money
 from bankd.client import Payment, Reversal, UndoOutcome, UndoPlan, UndoResult
-from bankd.client.payments.undo import NAMED_MAX, describe_several_callers
+from bankd.client.rules.undo_callers import NAMED_MAX, describe_several_callers
 from bankd.errors import Exit, InvalidArgument, NotAllowed
 from bankd.types import PAYMENT_KINDS, LegKind
 
@@ -185,7 +185,7 @@ def _warning_of_outsider(plan: UndoPlan, prefix: str) -> str | None:
 
 def _several_callers(plan: UndoPlan) -> Iterator[tuple[str, str]]:
     """Yield a message and a hint if several callers made the selected payments."""
-    if message := describe_several_callers(plan):
+    if message := describe_several_callers(reversal.payment.transaction for reversal in plan.reversals):
         yield message, ONE_CALLER
 
 
