@@ -9,7 +9,7 @@ from datetime import timedelta
 from itertools import chain, islice
 from typing import Any
 
-from bankctl.errors import CommandFailed, Failure, usage
+from bankctl.errors import CommandFailed, Failure
 from bankctl.ledger.causes import hold_fate
 from bankctl.ledger.currencies import read_amount
 from bankctl.ledger.outcomes import effect_on_hold, row_of
@@ -34,7 +34,7 @@ from bankctl.payments.holds import (
     send_leg,
 )
 from bankctl.payments.legs import hold_not_found
-from bankctl.payments.sending import before_sending
+from bankctl.payments.sending import before_sending, require_id_beyond_hold
 from bankctl.payments.spending import read_payment
 from bankctl.payments.transactions import as_recorded, send_transaction
 from bankctl.payments.transfers import warn_if_ended
@@ -109,7 +109,7 @@ def capture_hold(context: CommandContext, **values: Any) -> Exit:
 
     --beyond-hold is for a tip or a late settlement. It also pays after the hold has ended, so it needs --tx-id.
     """
-    _require_id_beyond_hold(values["beyond_hold"], values["tx_id"])
+    require_id_beyond_hold(values["beyond_hold"], values["tx_id"])
     return send_leg(context, "hold capture", LegKind.CAPTURE, **values)
 
 
@@ -185,7 +185,7 @@ def settle(
     account, velocity limits count the excess as they do for `hold capture --beyond-hold`. After an expiry, only
     --tx-id prevents a second charge, so --beyond-hold needs it.
     """
-    _require_id_beyond_hold(options["beyond_hold"], tx_id)
+    require_id_beyond_hold(options["beyond_hold"], tx_id)
     refuse_future_dates([options["value_date"]], allow_future_dates=allow_future_dates)
     with before_sending("transaction", tx_id):
         found = context.bank.get_transaction(reservation, timeout_s=context.left_s())
@@ -302,9 +302,3 @@ def show_hold(context: CommandContext, *, hold: str, read: ReadMode) -> Exit:
         printer.raw("\n")
     printer.listing(Listing("rows", ROWS, rows, lambda one: str(one["line"]), head, is_wide=True))
     return Exit.REFUSED if found.state is HoldState.REFUSED else Exit.OK
-
-
-def _require_id_beyond_hold(beyond_hold: bool, tx_id: str | None) -> None:
-    if beyond_hold and tx_id is None:
-        message = "--beyond-hold also pays after the hold has ended, so the same command would pay again"
-        raise usage(message, "add --tx-id with an id for this payment")

@@ -7,7 +7,7 @@ from bankctl.parsing import write_flags
 from bankctl.parsing.command import command
 from bankctl.parsing.slips import refuse_future_dates
 from bankctl.payments.legs import make_legs, parse_legs
-from bankctl.payments.sending import before_sending
+from bankctl.payments.sending import before_sending, require_id_beyond_hold
 from bankctl.payments.transactions import send_transaction, try_legs
 from bankctl.session.command_context import CommandContext
 from bankctl.session.confirmation import ask_user, is_attended, wants_confirmation
@@ -82,6 +82,7 @@ def submit(
     """
     leg_texts = leg  # The parameter is named after the option --leg, which is given once for each leg.
     typed = parse_legs(leg_texts)
+    require_id_beyond_hold(any(one.values.get("beyond_hold") for one in typed), tx_id)
     refuse_future_dates(
         [value_date, *(one.values["value_date"] for one in typed)], allow_future_dates=allow_future_dates
     )

@@ -11,7 +11,7 @@ from typing import Final
 
 import attrs
 
-from bankctl.errors import HINTS_BY_REASON, CommandFailed, Failure, failure_of
+from bankctl.errors import HINTS_BY_REASON, CommandFailed, Failure, failure_of, usage
 from bankctl.ledger.causes import cause
 from bankctl.printing.columns import to_the_millisecond
 from bankctl.session.command_context import CommandContext
@@ -123,3 +123,9 @@ def require_acceptance(context: CommandContext, leg: Leg, tx_id: str | None) -> 
         if result.repeated:
             raise refused_before(failure, f"transaction {result.tx_id} was refused", result.time_ns, f": {why}")
         raise CommandFailed(attrs.evolve(failure, message=f"this would be refused: {why}", hint="nothing was sent"))
+
+
+def require_id_beyond_hold(beyond_hold: bool, tx_id: str | None) -> None:
+    if beyond_hold and tx_id is None:
+        message = "--beyond-hold also pays after the hold has ended, so the same command would pay again"
+        raise usage(message, "add --tx-id with an id for this payment")

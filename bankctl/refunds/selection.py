@@ -145,7 +145,7 @@ def reverse_selected(
             f"{_payments(len(captured_since))} not paid back, because a hold was captured in part meanwhile: "
             f"{_ids(captured_since)} ({RUN_AGAIN})"
         )
-    if any(not isinstance(reversal.error, NotAllowed) for reversal in done.refused):
+    if any(not isinstance(reversal.error, NotAllowed | InvalidArgument) for reversal in done.refused):
         advice = "to retry the refused ones, run the undo again"
         printer.note(advice + ("" if force else "; --force skips floors and freezes"))
     if done.refused or captured_since or mixed:

@@ -18,7 +18,7 @@ from bankd.client.bank_operations import BankOperations
 from bankd.client.core.arguments import packed_labels
 from bankd.client.core.batches import Batch
 from bankd.client.core.pending import ClientCall
-from bankd.client.core.transactions import FastTransaction
+from bankd.client.core.transactions import FastTransaction, goes_beyond_hold
 from bankd.client.core.transfers import FastTransfer
 from bankd.client.drivers.clocks import real_monotonic
 from bankd.client.drivers.sync_driver import SyncDriver
@@ -107,14 +107,10 @@ def submit(
     timeout_s: float | None = None,
     **unknown: Any,
 ) -> Transaction:
-    if tx_id is None:
+    is_sequence = type(legs) in (list, tuple)
+    if tx_id is None and is_sequence and not goes_beyond_hold(legs):  # The general code refuses that without an id.
         tx_id = client._driver.make_id()
-    if (
-        type(legs) in (list, tuple)
-        and type(tx_id) is type(memo) is type(reference) is str
-        and not unknown
-        and _has_fast_path(client)
-    ):
+    if is_sequence and type(tx_id) is type(memo) is type(reference) is str and not unknown and _has_fast_path(client):
         write = FastTransaction(
             tx_id, tuple(legs), memo, reference, day("value_date", value_date), packed_labels(labels)
         )

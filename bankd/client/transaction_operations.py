@@ -17,6 +17,7 @@ from bankd.client.core.arguments import read_mode
 from bankd.client.operations import Client, id_or_new, mode_of, run
 from bankd.client.sending.writes import send_many, send_row
 from bankd.client.toolkit.argument_types import IntLike, TextLike
+from bankd.client.toolkit.arguments import require_id_beyond_hold
 from bankd.client.toolkit.options import BATCH_SIZE
 from bankd.client.transaction_results import ClosedPeriod, Transaction, TransactionRequest
 from bankd.core.ledger.commands import Leg
@@ -53,6 +54,8 @@ class TransactionOperations(Client, Protocol):
             which is in the error's `tx_id`.
         """
         row = transactions.transaction_row(legs, id_or_new(self, tx_id), memo, reference, value_date, labels)
+        if tx_id is None:
+            require_id_beyond_hold(transactions.goes_beyond_hold(row.transaction.legs), tx_id)
         transaction = await send_row(self, row, timeout_s)
         if transaction.error is not None:
             raise transaction.error
@@ -78,6 +81,8 @@ class TransactionOperations(Client, Protocol):
           InvalidArgument: the transaction is invalid whatever the ledger holds, and its id stays unused.
         """
         row = transactions.transaction_row(legs, id_or_new(self, tx_id), memo, reference, value_date, labels)
+        if tx_id is None:
+            require_id_beyond_hold(transactions.goes_beyond_hold(row.transaction.legs), tx_id)
         return await send_row(self, row, timeout_s)
 
     async def submit_many(

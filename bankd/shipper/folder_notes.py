@@ -19,17 +19,15 @@ import attrs
 from bankd.base.system.mounts import mount_above
 from bankd.base.system.os_files import pwrite, sync_file
 from bankd.core.ledger.digest import EMPTY_DIGEST
-from bankd.errors import ArchiveDamaged, FileUnusable, NodeError
+from bankd.errors import ArchiveDamaged, FileUnusable
 from bankd.shipper.notes import Notes, Position, Progress, RestoreNote, Tenure
 from bankd.storage.archive import objects
 from bankd.storage.archive.objects import Point, Site
 from bankd.storage.files import awaited_archive
 from bankd.storage.files import shipper_files as files
-from bankd.storage.files.disk import OsDisk
 from bankd.storage.files.file_names import RESTORE_TIME
 from bankd.storage.files.framed_file import framed_bytes
 from bankd.storage.files.replaced_note import Replacement, read_replacement, write_replacement
-from bankd.storage.install_data_dir import read_identity
 
 
 @attrs.frozen
@@ -202,13 +200,6 @@ class FolderNotes(ProcessNotes):
         if note != self._note:
             files.replace_shipper_file(self._stem.with_suffix(".archive"), objects.encode(note))
             self._note = note
-
-    def cluster(self) -> str:
-        try:
-            identity = read_identity(OsDisk(), self._folder)
-        except NodeError:
-            return ""
-        return "" if identity is None else identity.cluster
 
     def position(self) -> Position | None:
         return self._read(Position, ".position") or super().position()

@@ -68,7 +68,7 @@ _CAUSES: Final = {
 
 
 class RenamedCopy(ArchiveForeign):
-    """The folder was restored from this archive under another name. It does not open, not even for reading."""
+    """The bank was restored from this archive under another name. Its folder does not open, not even for reading."""
 
 
 def require_same_bank(location: str, archived: Bank | None, own: FirstAccount | None) -> None:
@@ -148,7 +148,7 @@ class Joiner:
         if first_account is None:
             return None
         comparison = yield from self._compare()
-        yield from self._require_no_renamed_copy(comparison)
+        self._require_no_renamed_copy(comparison)
         self.way = yield from self._find_way(comparison)
         if self.way is not None:
             self.conflict, self.is_opening, self.instance = self.way.error, False, comparison.instance
@@ -171,21 +171,26 @@ class Joiner:
             yield from io_step(self._notes.note_archive)
         return comparison
 
-    def _require_no_renamed_copy(self, comparison: ArchiveComparison) -> Work[None]:
-        """Refuse a folder that was restored under another name, as for a rehearsal. It would replace the real bank.
+    def _require_no_renamed_copy(self, comparison: ArchiveComparison) -> None:
+        """Refuse a bank that was restored under another name, as for a rehearsal. It would replace the real bank.
 
-        A restore without a name gives the default one, which therefore says nothing.
+        A restore without a name gives the default one, which therefore says nothing. Only an embedded bank records its
+        name, because a cluster is often restored under a new one.
         """
         newest = newest_of(comparison.timelines)
-        if self.is_kept or not comparison.folder or newest is None or comparison.generation <= newest.generation:
+        if self.is_kept or self._must_repair or newest is None or comparison.generation <= newest.generation:
             return
-        archived = "" if newest.origin is None else newest.origin.cluster
-        if archived and (own := (yield from io_step(self._notes.cluster))) not in ("", archived, DEFAULT_CLUSTER):
-            keep = f"bankctl --data {shell_word(comparison.folder)} backup keep {shell_word(comparison.archive)}"
-            raise RenamedCopy(
-                f"{comparison.archive} holds the backup of the bank {archived}, and this is a copy called {own} (open "
-                f"a copy without backup=, and with backup_wait=False; if it is to replace the real bank, run `{keep}`)"
-            )
+        archived, own = "" if newest.origin is None else newest.origin.cluster, self._source.cluster_name()
+        if not archived or own in (archived, DEFAULT_CLUSTER):
+            return
+        archive = shell_word(comparison.archive)
+        way = f"backup run {archive} --once --new-base"
+        if comparison.folder:
+            way = f"--data {shell_word(comparison.folder)} backup keep {archive}"
+        raise RenamedCopy(
+            f"{comparison.archive} holds the backup of the bank {archived}, and this is a copy called {own} (give a "
+            f"copy no backup= and no shipper; if it is to replace the real bank, run `bankctl {way}`)"
+        )
 
     def _has_lost_first_race(self, page: LogPage) -> bool:
         """Return whether an instance was opened empty, and another one has begun the archive before it could."""
@@ -427,7 +432,7 @@ class Joiner:
             self._notes.site,
             has_restore_note=comparison.restore_note is not None,
             owner=owner,
-            cluster=(yield from io_step(self._notes.cluster)) if comparison.folder else "",
+            cluster=self._source.cluster_name() if comparison.folder else "",
         )
         if not (yield from self._catalog.create(objects.origin_name(number), objects.encode(origin))):
             return None

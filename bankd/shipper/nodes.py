@@ -19,6 +19,7 @@ from bankd.client import ChangesPage, SyncBankClient
 from bankd.client.toolkit.options import ONE_TRY
 from bankd.client.toolkit.reads import (
     NodeReader,
+    cluster_name,
     confirm_backup,
     download_snapshot,
     follow_archive,
@@ -162,6 +163,9 @@ class Nodes:
 
     def follow_archive(self, request: FollowArchive) -> bytes:
         return follow_archive(self._bank, request, PART_S)
+
+    def cluster_name(self) -> str:
+        return cluster_name(self._bank)
 
     def misses_archive(self, has_shipped: bool) -> bool:
         if not has_shipped and self.may_have_waiters:

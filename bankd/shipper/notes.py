@@ -131,10 +131,6 @@ class Notes:
         self._position: Position | None = None
         self._tenure = Tenure()
 
-    def cluster(self) -> str:
-        """Return the name of the folder's bank, or "" if it is not known."""
-        return ""
-
     def position(self) -> Position | None:
         """Return where the last shipper that shares these notes has left the archive."""
         return self._position

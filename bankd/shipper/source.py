@@ -47,6 +47,9 @@ class LogSource(Protocol):
     def follow_archive(self, request: FollowArchive) -> bytes:
         """Let a standby apply entries of another instance, and return its digest after them."""
 
+    def cluster_name(self) -> str:
+        """Return the name that the bank has shown in its answer to an earlier call. This does not block."""
+
     def misses_archive(self, has_shipped: bool) -> bool:
         """Return whether the bank or its clients wait for this shipper's archive, and that archive has existed before.
 

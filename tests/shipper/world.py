@@ -134,6 +134,9 @@ class Bank:
             return None
         return write.time_ns.to_bytes(8, "big") if (write := self._write_at(index)) else b""
 
+    def cluster_name(self):
+        return "main"
+
     def misses_archive(self, has_shipped):
         return False  # A cluster does not wait for its archive.
 

@@ -469,6 +469,7 @@ export class BankClient {
    */
   async submit(transaction: TransactionRequest, options: CallOptions = {}): Promise<SentTransaction> {
     const asked = checkTransaction(transaction, this.#calls.idPrefix);
+    check.requireIdBeyondHold({ beyondHold: asked.legs.some((leg) => 'beyondHold' in leg && leg.beyondHold), txId: transaction.txId });
     const limits: Hinted = check.withFields('options', options, CALL_FIELDS);
     const send = async (caller: Caller) => {
       const left = this.#countdown(caller, limits);
@@ -649,9 +650,7 @@ export class BankClient {
    * first answer, even after the hold has ended. Rejects with a `HoldNotOpenError`, `HoldExceededError` or `HoldNotFoundError`, and as `submit` does.
    */
   async capture(hold: HoldName | string, request: Alone<CaptureFields> = {}, options: CallOptions = {}): Promise<SentTransfer> {
-    const fields = takeAlone('capture', request);
-    check.requireIdBeyondHold(request);
-    return this.#changeHold(legs.capture, hold, fields, options);
+    return this.#changeHold(legs.capture, hold, takeAlone('capture', request), options);
   }
 
   /** Give `amount` of a hold back to its source, or all that is held. `released` says how much it was. Otherwise it works like `capture`. */

@@ -60,7 +60,7 @@ test('a prefix without a separator spends nothing, and a charge beyond a hold ne
   await assert.rejects(bank.spend({ from: { prefix: 'user:1' }, to, amount: 1n }), /end it with a separator/);
   const { txId } = await bank.reserve({ from: { prefix: 'user:12:' }, to, amount: 1n });
   await assert.rejects(bank.settle(txId, { amount: 2n, beyondHold: true }), /pass a txId/);
-  await assert.rejects(bank.capture(txId, { amount: 2n, beyondHold: true }), /pass a txId/);
+  await assert.rejects(bank.capture((await bank.hold({ from: 'user:12:paid', to, amount: 1n })).id, { amount: 2n, beyondHold: true }), /pass a txId/);
   assert.deepEqual(await balances('user:12:paid'), [9n]);
 });
 

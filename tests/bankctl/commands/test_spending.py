@@ -92,6 +92,7 @@ def test_refusals_say_what_was_missing_and_when_credit_ended(ask):
         ("spend --from ann:paid --prefix ann: shop 1", 2, "not both"),
         ("spend --prefix ann shop 1", 2, "end it with a separator, as in ann:"),
         ("hold settle nothing 1 --beyond-hold", 2, "add --tx-id"),
+        ("submit --leg 'capture nothing 1 --beyond-hold'", 2, "add --tx-id"),
         ("hold capture nothing 1 --beyond-hold", 2, "add --tx-id"),
         ("hold settle nothing 1", 3, "no reservation has the id nothing"),
         ("account update ann:old --spend-until 1970-01-01", 2, "before 1971"),

@@ -211,7 +211,7 @@ def test_name_is_given_once(capsys):
     main(["token", "add", "web", "--role", "reader"])
     before = FILE.read_text()
     assert main(["token", "add", "web", "--role", "admin"]) == 2
-    assert "tokens.toml has a caller web (choose another name, or revoke it first)" in capsys.readouterr().err
+    assert "tokens.toml has a caller web (choose another name, or edit its entry)" in capsys.readouterr().err
     assert FILE.read_text() == before
 
 

@@ -3,6 +3,7 @@
 import json
 import pickle
 from datetime import UTC, date, datetime, timedelta, timezone
+from itertools import product
 
 import pytest
 
@@ -384,4 +385,7 @@ def test_charge_beyond_a_hold_needs_an_id(bank):
     for call in bank.capture, bank.settle:
         with pytest.raises(ValueError, match="pass a tx_id"):
             call("job", 15, beyond_hold=True)
+    for call, kind in product([bank.submit, bank.try_submit], [list, iter]):
+        with pytest.raises(ValueError, match="pass a tx_id"):
+            call(kind([legs.capture(bank.get_hold("job"), 15, beyond_hold=True)]))
     assert bank.get_balance("shop").balance == 0
