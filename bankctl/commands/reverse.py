@@ -148,10 +148,10 @@ def reverse(context: CommandContext, *, original: str | None, reference: str, **
 
     Without TX_ID, it reverses all payments that match --reference, --label and --caller, between --since and --until.
     It shows their count and total, and asks for confirmation. It takes whole transactions, at most 100,000 legs, and is
-    safe to run again. With --reference, a payment in which a leg has another reference is left out, and listed with the
-    command that refunds its matching legs. The exit code is 1 if some were refused or left out in this way, and 3 if
-    none matches. Open holds, and captures that match only through their holds, are left out with a warning, unless you
-    give --holds. This form has no time limit unless you give --timeout.
+    safe to run again. A payment with another reference in a leg, or with a capture of another hold, is left out, and
+    listed with the command that refunds its matching legs. The exit code is 1 if some were refused or left out in this
+    way, and 3 if none matches. Open holds, and captures that match only through their holds, are left out with a
+    warning, unless you give --holds. This form has no time limit unless you give --timeout.
     """
     if original is None:
         from bankctl.refunds.selection import reverse_selected

@@ -1,4 +1,4 @@
-"""List the payments that an undo by reference leaves out, each with the command that refunds its matching legs.
+"""List the payments that an undo leaves out, each with the command that refunds its matching legs.
 
 Where the legs allow two readings, the user must choose: the output has a command for each, or one with a gap to fill.
 """
@@ -16,7 +16,7 @@ from bankd.client.rules.totals import is_refundable
 from bankd.core.labels import OUTBOX_LABELS
 from bankd.types import LegKind
 
-LEFT_OUT: Final = "left out"  # the outcome of a matching leg whose payment also has a leg with another reference
+LEFT_OUT: Final = "left out"  # the outcome of a matching leg whose payment also has legs that do not match
 
 type Choice = tuple[str, str]  # when to run a command, or "" if it needs no words, and the command
 
@@ -41,10 +41,12 @@ def rows_left_out(
     if matching := [legs[leg_id] for leg_id in plan.matching_legs.get(payment.tx_id, ())]:
         # As in the undo's own reversals, the reference and the labels let a search find the refund with its payment.
         labels = [f"--label={shell_word(f'{k}={v}')}" for k, v in payment.labels.items() if k not in OUTBOX_LABELS]
-        flags = [f"--reference={shell_word(reference)}", *labels, *flags]
+        flags = [*([f"--reference={shell_word(reference)}"] if reference else []), *labels, *flags]
         when, command = _refund_of_legs(payment, matching, program, flags)
         choices = [(when, command)]
-        if payment.transaction.reference == reference:  # It may be that of the order, or of some of its legs.
+        if (
+            reference and payment.transaction.reference == reference
+        ):  # It may be that of the order, or of some of its legs.
             whole = _refund_command(program, payment.tx_id, [], flags)
             choices = [
                 (f"if {reference} means the whole payment, run", whole),
@@ -93,7 +95,7 @@ def _rows(parts: Sequence[tuple[Transfer, int]], choices: Sequence[Choice]) -> I
             **leg_cells(leg, amount),
             "outcome": LEFT_OUT,
             "reason": None,
-            "cause": f"a leg of its payment has another reference; {cause}",
+            "cause": f"only some legs of its payment match; {cause}",
             "tx_id": None,
             "line": f"  {leg.tx_id}  {money} {effect}" + (commands if place == len(parts) else ""),
         }

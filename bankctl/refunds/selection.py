@@ -224,15 +224,12 @@ def _warnings(plan: UndoPlan, *, holds: bool, keep_dates: bool) -> Iterator[str]
     if mixed := [payment for payment in plan.left_out if _is_mixed(plan, payment)]:
         hint = "the output has a command for the matching legs of each; legs without a reference are not among them"
         hint += "; to refund a whole payment, leave --leg out"
-        yield f"{_payments(len(mixed))} left out, because a leg has another reference: {_ids(mixed)} ({hint})"
+        yield f"{_payments(len(mixed))} left out, because only some legs match: {_ids(mixed)} ({hint})"
     if with_holds := [payment for payment in plan.left_out if not _is_mixed(plan, payment)]:
         hint = "they were charged after the period or after the expiry: reverse these charges by id"
         if not holds:
             hint = "--holds releases or refunds them"
         yield f"{_payments(len(with_holds))} with a matching hold left out: {_ids(with_holds)} ({hint})"
-    if holds and (joint := [*filter(_is_joint_settlement, plan.payments)]):
-        hint = "to refund only one capture, reverse its leg by id"
-        yield f"payments that captured holds of several accounts are paid back whole: {_ids(joint)} ({hint})"
     if plan.other_months:
         hint = "--keep-dates gives each the value date of its payment"
         if keep_dates:
@@ -242,12 +239,8 @@ def _warnings(plan: UndoPlan, *, holds: bool, keep_dates: bool) -> Iterator[str]
 
 
 def _is_mixed(plan: UndoPlan, payment: Payment) -> bool:
-    """Whether the plan leaves a payment out because one of its legs has another reference."""
+    """Whether the plan leaves a payment out because only some of its legs match."""
     return payment.tx_id in plan.matching_legs or payment.tx_id in plan.matching_holds
-
-
-def _is_joint_settlement(payment: Payment) -> bool:
-    return len({leg.source for leg in payment.legs if leg.kind is LegKind.CAPTURE}) > 1
 
 
 def _ids(payments: Sequence[Payment]) -> str:
@@ -270,7 +263,7 @@ def _summary(reversals: Sequence[Reversal], mixed_count: int = 0) -> Iterator[st
             of_holds = f", of which {_total(held)} only held" if held else ""
             yield f"{outcome}: {_payments(len(matching))}, total {_total(matching)}{of_holds}"
     if mixed_count:
-        yield f"{LEFT_OUT}: {_payments(mixed_count)} in which a leg has another reference"
+        yield f"{LEFT_OUT}: {_payments(mixed_count)} in which only some legs match"
 
 
 def _listing(

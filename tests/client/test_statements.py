@@ -204,12 +204,12 @@ def test_a_capture_has_the_texts_of_its_hold_unless_it_has_its_own(by, monkeypat
         bakery = bank.hold("eva", "shop", 25_00, tx_id="bakery", memo="Bakery Korn", reference="B-1")
         bank.capture(bakery, 2, final=False)
         bank.capture(bakery, 3, memo="Cake")
-        bank.submit([legs.capture(bakery, 4, beyond_hold=True)], reference="B-2")  # The hold has ended.
+        bank.submit([legs.capture(bakery, 4, beyond_hold=True)], tx_id="late", reference="B-2")  # The hold has ended.
         bank.submit([legs.hold("eva", "shop", 5), legs.hold("eva", "bob", 1)], tx_id="cart", memo="Cart")
         bank.capture("cart#1")
         # A capture beyond a hold may name the hold of other accounts, whose texts it must not show.
         foreign = attrs.evolve(bank.get_hold("bakery"), target="bob")
-        bank.submit([legs.capture(foreign, 6, beyond_hold=True)])
+        bank.submit([legs.capture(foreign, 6, beyond_hold=True)], tx_id="foreign")
         lines = bank.statement("eva", since=date(2020, 1, 1), by=by).lines
     assert [(line.amount, line.memo, line.reference) for line in lines] == [
         (100_00, "", ""),

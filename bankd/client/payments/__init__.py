@@ -16,6 +16,6 @@ A node lists rows, and the client assembles them into lines, each of which is a 
 | `row_source`, `open_holds` | list the rows that may lead to payments, by the cheapest method |
 | `search` | fills the pages of a list |
 | `undo`, `undo_leftovers`, `undo_results` | pay a selection back, and name what stays |
-| `undo_references` | finds the payments that an undo leaves out, because a leg has another reference |
+| `undo_references` | finds the payments that an undo leaves out, because only some legs match |
 | `operations` | defines the methods of both clients |
 """

@@ -161,6 +161,7 @@ class PaymentOperations(Client, Protocol):
 
         A payment is paid back whole, even if only one of its legs has the `reference`. But if one of its legs has
         another reference, the payment is in `left_out`, and `matching_legs` has the `legs` for `reverse_transaction`.
+        So is a payment that matches only through a hold, and also captures a hold that does not match.
 
         Args:
           holds: also release the open holds that match, and refund the captures that match only through their holds.
@@ -221,7 +222,7 @@ class PaymentOperations(Client, Protocol):
 
         Each payment is paid back whole or not at all. One that the ledger refuses is in the result's `refused`, and the
         others go on. If a hold was captured in part since the plan, its rest is released, and the capture is in the
-        result's `left_out`. So are the payments in which a leg has another reference than the selected one.
+        result's `left_out`. So are the payments in which only some legs match.
 
         After an error, a cancellation or a crash, make a new plan: nothing is ever paid back twice.
 

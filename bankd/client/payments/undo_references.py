@@ -1,4 +1,4 @@
-"""Find the payments that an undo by reference must leave out, because they also pay for something else.
+"""Find the payments that an undo must leave out, because they also pay for something else.
 
 A cart may have a leg for a rock concert and one for a jazz concert, each with its event as the reference. If the rock
 concert is cancelled, the undo must not refund the whole cart. It cannot choose the legs either, because a leg without a
@@ -12,10 +12,12 @@ Only the legs that pay or reserve money count. The references of a leg are:
   whole;
 - for a capture, also those of its hold, and likewise for a transfer with which a `settle` exceeds its reservation.
 
-A payment is mixed if one of its legs has a reference, but not the selected one.
+A payment is mixed if one of its legs has a reference, but not the selected one. It is also mixed if it matches only
+through a hold, and captures another hold that does not match, as a nightly settlement does.
 """
 
 from collections.abc import Mapping, Sequence
+from itertools import chain
 
 import attrs
 
@@ -23,6 +25,7 @@ from bankd.client.payments.links import is_capture_of, named_hold_ids
 from bankd.client.payments.node_reads import NodeReads
 from bankd.client.payments.results import Payment
 from bankd.client.payments.row_cache import RowCache, one_per_transaction
+from bankd.client.payments.selection import Texts
 from bankd.client.results import Transfer
 from bankd.client.rules.lines import LISTED_KINDS
 from bankd.client.rules.rows import transaction_id
@@ -33,7 +36,7 @@ from bankd.types import PAYMENT_KINDS, HoldState, LegKind
 
 @attrs.frozen
 class MixedPayment:
-    """A payment in which a leg has another reference. `matching` has its charges and holds with the selected one."""
+    """A payment in which only some legs match. `matching` has the charges and holds among them."""
 
     payment: Payment
     matching: tuple[Transfer, ...]
@@ -54,20 +57,35 @@ class MixedPayment:
         return bool(self.unrefunded_legs or self.open_holds)
 
 
-async def find_mixed(node: NodeReads, payments: Sequence[Payment], reference: str) -> dict[str, MixedPayment]:
-    """Return the mixed ones among these payments, by id and in their order. Without a reference, there are none."""
-    if not reference:
-        return {}
+async def find_mixed(node: NodeReads, payments: Sequence[Payment], texts: Texts) -> dict[str, MixedPayment]:
+    """Return the mixed ones among these payments, by id and in their order."""
+    reference = texts.reference
     reader = _ReferenceReader(node, reference)
-    await reader.read_captured_holds(payments)
+    if reference:
+        await reader.read_captured_holds(payments)
+    joint_captures = {payment.tx_id: _joint_captures(payment.transaction, texts) for payment in payments}
+    await reader.read_rows(named_hold_ids(chain.from_iterable(joint_captures.values())))
     mixed = {}
     for payment in payments:
-        references = reader.references_by_leg(payment)
-        if any(of_leg and reference not in of_leg for of_leg in references.values()):
-            undoable = [leg for leg in payment.transaction.legs if is_charge(leg) or leg.kind is LegKind.HOLD]
-            matching = [leg for leg in undoable if reference in references[leg.tx_id]]
+        matching = [leg for leg in payment.transaction.legs if is_charge(leg) or leg.kind is LegKind.HOLD]
+        references = reader.references_by_leg(payment) if reference else {}
+        has_other_reference = any(of_leg and reference not in of_leg for of_leg in references.values())
+        if has_other_reference:
+            matching = [leg for leg in matching if reference in references[leg.tx_id]]
+        captures = joint_captures[payment.tx_id]
+        of_matching_holds = reader.of_matching_holds(captures, texts, references)
+        has_other_hold = len(of_matching_holds) < len(captures)
+        if has_other_hold:
+            matching = [leg for leg in matching if leg.tx_id in of_matching_holds]
+        if has_other_reference or has_other_hold:
             mixed[payment.tx_id] = MixedPayment(payment, tuple(matching))
     return mixed
+
+
+def _joint_captures(transaction: Transaction, texts: Texts) -> list[Transfer]:
+    """Return the captures of a transaction that has several, and that meets `texts` only through a hold."""
+    captures = [leg for leg in transaction.legs if leg.kind is LegKind.CAPTURE and is_charge(leg)]
+    return captures if len(captures) > 1 and not texts.are_in([transaction, *transaction.legs]) else []
 
 
 def selected_legs(payment: Payment, mixed: Mapping[str, MixedPayment]) -> Sequence[Transfer]:
@@ -106,6 +124,21 @@ class _ReferenceReader(RowCache):
         for leg in self._excess_legs(payment.transaction, captured):
             references[leg.tx_id] |= self._of_holds[captured[0].tx_id]
         return references
+
+    def of_matching_holds(
+        self, captures: Sequence[Transfer], texts: Texts, references: Mapping[str, set[str]]
+    ) -> set[str]:
+        """Return the ids of those captures whose hold meets `texts`, or was placed together with one that does."""
+        other_texts = attrs.evolve(texts, reference="")
+        placed_by, matching = {}, set()
+        for capture in captures:
+            hold = self.rows.get(capture.hold or capture.named_hold)
+            if hold is not None and is_capture_of(capture, hold):
+                placed_by[capture.tx_id] = transaction_id(hold)
+                has_reference = not self._reference or self._reference in references[capture.tx_id]
+                if has_reference and other_texts.are_in([capture, hold]):
+                    matching.add(transaction_id(hold))
+        return {capture_id for capture_id, tx_id in placed_by.items() if tx_id in matching}
 
     def _excess_legs(self, settlement: Transaction, captured: Sequence[Transfer]) -> list[Transfer]:
         """Return the transfers with which a `settle` has charged more than was reserved (rules/excess.py).

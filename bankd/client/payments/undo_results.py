@@ -64,10 +64,10 @@ class UndoPlan:
 
     `left_out` has the related payments that `undo` would not touch:
 
-    - With `reference`: the payments in which a leg has another reference, while something is left of the legs that
-      match. By the id of each such payment, `matching_legs` has the ids to pass as `legs` to `reverse_transaction`, and
-      `matching_holds` has the open holds to `release`. Neither has a leg without a reference, such as a fee. If the
-      reference means the whole order, refund that by its id instead.
+    - The payments in which a leg has another reference, or captures a hold that does not match, while something is left
+      of the legs that match. By the id of each such payment, `matching_legs` has the ids to pass as `legs` to
+      `reverse_transaction`, and `matching_holds` has the open holds to `release`. Neither has a leg without a
+      reference, such as a fee. If the reference means the whole order, refund that by its id instead.
     - Unless the plan was made with `holds=True`: the open holds that match, and the captures for which only the hold
       has the searched reference, labels or caller.
     - The matching holds that were captured after `until`. If the hold had already ended, and was captured with
@@ -117,7 +117,7 @@ class UndoResult:
 
     A reversal that took effect has what it really moved or released, which for a hold may differ from the plan.
     `left_out` has the payments that captured a part of such a hold after the plan was made. They are not paid back, and
-    a new plan has them. `left_out` also has the payments that the plan left out because a leg has another reference.
+    a new plan has them. `left_out` also has the payments that the plan left out because only some legs match.
     The undo is complete only if it is `ok`, and the plan's `left_out` and `refunds` are empty.
     """
 

@@ -248,3 +248,8 @@ export function requireIdBeyondHold({ beyondHold, txId }: { beyondHold?: boolean
     throw new TypeError('beyondHold also pays after the hold has ended, so a repeated call would pay again (pass a txId that a repeat has, too)');
   }
 }
+
+/** Whether a prefix ends in a letter, in the accent of a letter, or in a digit. */
+export const lacksSeparator = (prefix: string): boolean => /[\p{L}\p{M}\p{N}]$/u.test(prefix);
+/** A text up to its first separator. */
+export const restOfName = (text: string): string => /^[\p{L}\p{M}\p{N}]*/u.exec(text)![0];

@@ -84,7 +84,7 @@ export function checkPrefix(from: unknown): string {
   }
   const prefix = check.text('prefix', check.withFields('from', from, { prefix: true }).prefix);
   if (prefix === '') throw new RangeError('the prefix is empty, which would spend from every account of the bank');
-  if (/[\p{L}\p{M}\p{N}]$/u.test(prefix)) {
+  if (check.lacksSeparator(prefix)) {
     const advice = `end it with a separator, as in ${check.shown(`${prefix}:`)}, or name the accounts`;
     const danger = `so it would also spend from ${check.shown(`${prefix}0`)}`;
     throw new RangeError(`the prefix ${check.shown(prefix)} ends in a letter or a digit, ${danger} (${advice})`);

@@ -64,6 +64,14 @@ test('a prefix without a separator spends nothing, and a charge beyond a hold ne
   assert.deepEqual(await balances('user:12:paid'), [9n]);
 });
 
+test('a refund by a prefix that also selects a neighbour is refused', async () => {
+  await Promise.all([grant('buyer:1', 9n), grant('seller:1', 0n), grant('seller:12', 0n)]);
+  const { txId } = await bank.submit({ legs: ['seller:1', 'seller:12'].map((seller) => legs.transfer({ from: 'buyer:1', to: seller, amount: 2n })) });
+  await assert.rejects(bank.reverseTransaction(txId, { prefix: 'seller:1' }), { reason: 'PREFIX_UNCLEAR' });
+  await bank.reverseTransaction(txId, { prefix: 'seller:12' });
+  assert.deepEqual(await balances('seller:1', 'seller:12'), [2n, 0n]);
+});
+
 test('one half of a payment between clusters is not refunded', async () => {
   await Promise.all([grant('eu:ann', 9n), grant('settlement:us:EUR', 0n)]);
   const pay = { from: 'eu:ann', to: 'settlement:us:EUR', amount: 3n };

@@ -70,13 +70,17 @@ def test_one_leg_selects_what_is_left_of_its_whole_transaction(ask):
     assert (rows[0]["tx_id"], balances(ask)) == ("my-undo-3fc4ccfe745870e2c0d99f71-1", [500, 0])
 
 
-def test_it_warns_that_a_joint_settlement_is_paid_back_to_all_its_payers(ask, server):
+def test_of_a_joint_settlement_only_the_matching_capture_is_offered(ask, server):
     with SyncBankClient(server.address) as bank:
         holds = [bank.hold(payer, "fees", 10, labels={"card": payer}) for payer in ("acct1", "acct2")]
         bank.submit([*map(legs.capture, holds)], tx_id="day")
-    ran = ask("reverse --label card=acct1 --holds --dry-run")
-    assert ran.lines[-1] == "to reverse: 1 payment, total 0.20"
-    assert "holds of several accounts" in ran.err
+    ran = ask("reverse --label card=acct1 --holds --yes")
+    assert (ran.exit, ran.lines[-1].strip()) == (
+        Exit.REFUSED,
+        "bankctl reverse day --leg 'day#1' --label=card=acct1 --tx-id NEW_ID",
+    )
+    assert ask(ran.lines[-1].strip().removeprefix("bankctl")).exit is Exit.OK
+    assert ask("reverse --label card=acct1 --holds --yes").exit is Exit.OK
 
 
 @pytest.fixture
@@ -98,9 +102,9 @@ def test_a_cart_with_another_reference_is_left_out_with_its_command_and_the_exit
     ask("reverse 'cart#1' --amount 0.10 --tx-id earlier")
     for flag in "--dry-run", "--yes":
         ran = ask(f"reverse --reference rock {flag}")
-        assert (ran.exit, "1 payment left out, because a leg has another reference: cart" in ran.err) == (1, True)
+        assert (ran.exit, "1 payment left out, because only some legs match: cart" in ran.err) == (1, True)
         assert ran.lines[-4:] == [
-            "left out: 1 payment in which a leg has another reference",
+            "left out: 1 payment in which only some legs match",
             "  cart#1  0.80 from acct2 back to acct1",
             "  cart#3  0.20 from acct2 back to acct1",
             f"    {REFUND_OF_ROCK}",

@@ -85,7 +85,9 @@ def test_period_does_not_read_the_captures_between_an_old_hold_and_itself(bank, 
 
     def cost(name, count):
         bill(bank, name, count)
-        late = bank.submit([legs.capture(hold, 8, beyond_hold=True), legs.transfer("shop", "fees", 1)])
+        late = bank.submit(
+            [legs.capture(hold, 8, beyond_hold=True), legs.transfer("shop", "fees", 1)], tx_id=f"{name:.3}-late"
+        )
         since = bank.reverse(late.legs[0 if account else 1].tx_id).time_ns
         return size_read(lambda: bank.list_payments(account, reference="rare", since=since), 1)
 

@@ -5,8 +5,9 @@ from collections import Counter
 import pytest
 
 from bankd import errors
-from bankd.client import NO_FLOOR, legs
+from bankd.client import NO_FLOOR, Prefix, legs
 from bankd.client.transaction_operations import TransactionOperations
+from bankd.errors import InvalidArgument
 from bankd.testing import open_memory_bank
 from tests.client.payments.random_payments import ACCOUNTS, CART, code_of
 
@@ -150,3 +151,17 @@ def test_unclear_refund_sends_nothing(bank, moves, arguments, error, text):
     with pytest.raises(error, match=text):
         bank.reverse_transaction("order", tx_id="r", **arguments)
     assert bank.get_transaction("r") is None
+
+
+def test_prefix_that_also_selects_a_neighbour_refunds_nothing(bank):
+    buyers, sellers = ["credit:ann:paid", "credit:anna:paid"], ["seller:1", "seller:1:tips", "seller:12"]
+    bank.submit([legs.open(name, floor=NO_FLOOR) for name in buyers + sellers])
+    bank.submit([legs.transfer(buyers[0], seller, 20) for seller in sellers], tx_id="cart")
+    bank.submit([legs.transfer(buyer, "seller:1", 30) for buyer in buyers], tx_id="bill")
+    for original, part in ("cart", {"prefix": "seller:1"}), ("bill", {"amount": 10, "payer": Prefix("credit:ann")}):
+        with pytest.raises(InvalidArgument, match="selects both"):
+            bank.reverse_transaction(original, **part)
+    bank.reverse_transaction("cart", prefix="seller:12")
+    bank.reverse_transaction("cart", prefix="seller:1", legs=["cart#1", "cart#2"])
+    bank.reverse_transaction("bill", amount=10, payer=Prefix("credit:ann:"))
+    assert [bank.get_balance(name).balance for name in buyers + sellers] == [-20, -30, 50, 0, 0]

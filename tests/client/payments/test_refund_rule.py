@@ -269,7 +269,7 @@ TICKETS = "ann 4000 shop, shop 262 tax, ann 4000 shop, shop 262 tax, bob 2500 sh
         ("ann 90 platform, platform 81 s1, promo 10 s1", {"account": "s1"}, "LEGS_NEEDED"),
         ("cards 60 ann, ann 60 shop, promo 20 shop", {"account": "shop"}, "LEGS_NEEDED"),
         ("ann 90 platform, platform 81 s1, ann 5 s1", {"account": "s1"}, "LEGS_NEEDED"),
-        ("ann 90 platform, platform 81 s1, ann 30 s2", {"prefix": "s"}, "LEGS_NEEDED"),
+        ("ann 90 platform, platform 81 s:1, ann 30 s:2", {"prefix": "s:"}, "LEGS_NEEDED"),
         (GROUP, {"account": "ann"}, "LEGS_NEEDED"),
         (GROUP, {"amount": 50, "payer": "ann"}, "LEGS_NEEDED"),
         (GROUP, {"amount": 49, "payer": "ann"}, "LEGS_NEEDED"),

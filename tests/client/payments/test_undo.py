@@ -122,7 +122,7 @@ def test_capture_after_the_end_of_its_hold_is_named_until_it_is_refunded(bank):
     bank.hold("ann", "gym", 40_00, tx_id="auth", reference="job")
     bank.clock.advance(timedelta(days=8))
     bank.capture("auth", 40_00, beyond_hold=True, tx_id="late")
-    bank.submit([legs.capture("auth", 1, source="ann", target="cafe", beyond_hold=True)])
+    bank.submit([legs.capture("auth", 1, source="ann", target="cafe", beyond_hold=True)], tx_id="other")
     until = bank.get_payment("late").time_ns
     assert ids(bank.plan_undo(reference="job").left_out) == ["late"]
     assert ids(bank.plan_undo(reference="job", holds=True, until=until).left_out) == ["late"]

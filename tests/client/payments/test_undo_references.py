@@ -227,3 +227,34 @@ def test_the_prices_after_a_top_up_are_no_fees(shop):
     prices = [legs.transfer("wallet", "arena", 90), legs.transfer("wallet", "club", 40, reference="jazz")]
     shop.submit([top_up, *prices], tx_id="cart", reference="rock")
     assert shop.plan_undo(reference="rock").matching_legs == {"cart": ("cart#2",)}
+
+
+@pytest.mark.parametrize(
+    ("of_second_hold", "of_night", "refunded"),
+    [({"job": "8"}, {}, 0), ({}, {}, 0), ({"job": "7"}, {}, 305), ({"job": "8"}, {"job": "7"}, 305)],
+)
+def test_undo_of_one_job_leaves_out_the_transaction_that_also_captured_another_hold(
+    shop, of_second_hold, of_night, refunded
+):
+    holds = [shop.hold("ann", "arena", 5, labels={"job": "7"}), shop.hold("ann", "arena", 300, labels=of_second_hold)]
+    shop.submit([*map(legs.capture, holds)], tx_id="night", labels=of_night)
+    before = shop.get_balance("arena").balance
+    plan = shop.plan_undo(labels={"job": "7"}, holds=True)
+    assert (shop.undo(plan).ok, before - shop.get_balance("arena").balance) == (bool(refunded), refunded)
+    assert dict(plan.matching_legs) == ({} if refunded else {"night": ("night#1",)})
+    if not refunded:
+        shop.reverse_transaction("night", legs=plan.matching_legs["night"])
+        again = shop.plan_undo(labels={"job": "7"}, holds=True)
+        assert (shop.undo(again).ok, again.left_out, before - shop.get_balance("arena").balance) == (True, (), 5)
+
+
+@pytest.mark.parametrize("is_one_order", [False, True])
+def test_captured_hold_without_a_reference_belongs_only_to_the_order_that_placed_it(shop, is_one_order):
+    price, other = legs.hold("ann", "arena", 5, reference="rock"), legs.hold("ann", "arena", 300)
+    orders = [[price, other]] if is_one_order else [[price], [other]]
+    holds = [shop.get_hold(leg.tx_id) for order in orders for leg in shop.submit(order).legs]
+    shop.submit([*map(legs.capture, holds)], tx_id="night")
+    plan = shop.plan_undo(reference="rock", holds=True)
+    assert (plan.totals, dict(plan.matching_legs)) == (
+        ({"": 305}, {}) if is_one_order else ({}, {"night": ("night#1",)})
+    )

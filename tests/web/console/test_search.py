@@ -137,7 +137,7 @@ def test_the_list_of_a_day_reads_a_bounded_number_of_later_captures(tmp_path, mo
         holds = {to: bank.hold("pool", to, 5_00, tx_id=to) for to in ("shop", "seller")}
         bank.submit([*map(legs.release, holds.values())])
         clock.move_to(FRIDAY)
-        bank.submit([legs.capture("other", 1, beyond_hold=True, source="pool", target="shop")] * 100)
+        bank.submit([legs.capture("other", 1, beyond_hold=True, source="pool", target="shop")] * 100, tx_id="many")
         bank.capture(holds["seller"], 4_00, beyond_hold=True, tx_id="excess")
     pages, list_rows = [], NodeReads.list_rows
     monkeypatch.setattr(NodeReads, "list_rows", lambda *given: pages.append(given) or list_rows(*given))

@@ -16,6 +16,7 @@ from collections.abc import Mapping, Sequence
 
 import attrs
 
+from bankd.base.text.prefixes import names_selected_by
 from bankd.client.results import Transfer
 from bankd.client.rules.party import Party
 from bankd.client.rules.refunds import refusals, settlements, shares
@@ -23,6 +24,7 @@ from bankd.client.rules.refunds.arguments import Refund
 from bankd.client.rules.refunds.shares import Plan, Pool, left_of
 from bankd.client.rules.rows import has_all_legs, is_one_waterfall
 from bankd.client.rules.totals import add_up, has_moved, is_charge
+from bankd.client.spending.sources import Prefix
 from bankd.client.transaction_results import Transaction
 from bankd.types import LegKind
 
@@ -84,6 +86,7 @@ def select(original: Transaction, refund: Refund) -> Selection:
     charges = [*filter(is_charge, legs)]
     if error := refusals.as_half_of_payment(charges):
         raise error
+    _require_clear_prefixes(original, refund, legs)
     if unknown := _named_wrongly(refund, legs):
         raise refusals.no_charge(original, min(unknown))
     if isinstance(refund.legs, Mapping):
@@ -101,6 +104,14 @@ def select(original: Transaction, refund: Refund) -> Selection:
     if refund.amount is None and refund.party.stands_for(charges):
         return Selection(original, [(leg, left_of(leg)) for leg in charges if left_of(leg)])
     return _part(original, refund, charges, sees_all)
+
+
+def _require_clear_prefixes(original: Transaction, refund: Refund, legs: Sequence[Transfer]) -> None:
+    """Raise InvalidArgument if a prefix also selects a neighbour, as "seller:1" does "seller:12"."""
+    for prefix in refund.prefix, refund.payer.prefix if isinstance(refund.payer, Prefix) else None:
+        accounts = (account for leg in legs for account in (leg.source, leg.target))
+        if prefix and len(names := names_selected_by(prefix, accounts)) > 1:
+            raise refusals.unclear_prefix(original, prefix, names)
 
 
 def _named_wrongly(refund: Refund, legs: Sequence[Transfer]) -> set[str]:

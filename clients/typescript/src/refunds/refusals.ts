@@ -149,3 +149,8 @@ export function halfOfPayment(leg: Row): BankError {
   const message = `${leg.txId} is one half of a payment between two clusters, and the other half would stay: nothing was sent (${advice})`;
   return invalid('HALF_OF_PAYMENT', message, { reverses: leg.txId });
 }
+
+export function unclearPrefix(original: RecordedTransaction, prefix: string, [first, second]: readonly string[]): BankError {
+  const cause = `the prefix ${shown(prefix)} selects both ${first} and ${second} in ${original.txId}`;
+  return invalid('PREFIX_UNCLEAR', `${cause}: nothing was sent (end it with a separator, or name the account)`, { reverses: original.txId });
+}

@@ -13,6 +13,7 @@
 
 import { sum, type RecordedTransaction } from '../transactions.js';
 import type { Refund } from './arguments.js';
+import { lacksSeparator, restOfName } from '../arguments.js';
 import * as refusals from './refusals.js';
 import { changesOf, hasAllLegs, hasMoved, isCharge, leftOf, sourcesOf, targetsOf, total, type Plan, type Row } from './rows.js';
 import { bySource, settledHold } from './settlements.js';
@@ -42,6 +43,7 @@ export function select(original: RecordedTransaction, refund: Refund): Selection
   const charges = legs.filter(isCharge);
   const half = charges.find(({ from, to, labels }) => 'from_cluster' in labels && [from, to].some((account) => account.startsWith('settlement:')));
   if (half) throw refusals.halfOfPayment(half);
+  requireClearPrefixes(original, refund, legs);
   const [unknown] = namedWrongly(refund, legs).sort();
   if (unknown !== undefined) throw refusals.noCharge(original, unknown);
   if (refund.amounts) return fixed(exactly(charges, refund.amounts));
@@ -192,4 +194,14 @@ function feesWith(original: RecordedTransaction, prices: Plan, pools: Pools, cou
     if (fees === null) throw refusals.uneven(original, seller);
     return fees;
   });
+}
+
+/** Refuse a prefix without a separator that also selects a neighbour, as 'seller:1' does 'seller:12'. */
+function requireClearPrefixes(original: RecordedTransaction, { prefix: ofParty, payer }: Refund, legs: readonly Row[]): void {
+  for (const prefix of [ofParty, payer && 'prefix' in payer ? payer.prefix : undefined]) {
+    if (prefix === undefined || !lacksSeparator(prefix)) continue;
+    const accounts = legs.flatMap(({ from, to }) => [from, to]).filter((account) => account.startsWith(prefix));
+    const names = [...new Set(accounts.map((account) => prefix + restOfName(account.slice(prefix.length))))].sort();
+    if (names.length > 1) throw refusals.unclearPrefix(original, prefix, names);
+  }
 }
