@@ -36,8 +36,20 @@ COMMON_SECTION = OUTLINE.read_text().partition("## Common arguments\n")[2].parti
 COMMON_ARGUMENTS = re.findall(r"^- `(\w+: .*? = .*?)`", COMMON_SECTION, re.MULTILINE)
 # Headings call the clients as the guides do. With the names of their classes, the site would cut the headings off.
 VARIABLES = {"SyncBankClient": "bank", "SyncClusterAdmin": "cluster"}
+# The text of these functions, or of their class, says whose arguments they have. So their signatures leave them out.
+WITH_ARGUMENTS_OF_ANOTHER = {
+    *("open_bank_async", "open_faulty_bank", "open_memory_bank_async", "open_faulty_bank_async"),
+    *(f"FaultPlan.{name}" for name in ("lose_request", "kill_leader", "lose_quorum", "overload")),
+}
+# `help()` shows one docstring alone, so many of them repeat these sentences. The pages have them in one place: under
+# "Common arguments", at the head of the results, or at the class of the error.
+SAID_ELSEWHERE = (
+    r"(?<=\n\n)`read` and `at_least` work as in `get_balance`\.\n\n",
+    r"The result of a write is true only if it is `ok`\. A result that was looked up is always true.*\n\n",
+    r"(?<=- `IdConflict`): (the id|`tx_id`) is recorded with other fields\. That first outcome stands\.(?=\n[^ ])",
+    r"(?<=- `AccountNotFound`): the account does not exist\.(?=\n[^ ])",
+)
 SECTION = re.compile(r"^(Args|Attributes|Raises|Returns|Yields):\n((?: .*\n?)+)", re.MULTILINE)
-TYPES_LINE = re.compile(r"^TYPES (.*)\n\n", re.MULTILINE)
 ENTRY_LINE = re.compile(r"^::: (.*)\n+", re.MULTILINE)
 NOTICE = "\n\n<!-- Made by `make docs` from the docstrings and docs/generators/python_page.txt; do not edit. -->\n\n"
 
@@ -139,10 +151,12 @@ def function_parts(title, function):
         f"@{name}\n" for name in map(ast.unparse, node.decorator_list) if name.endswith(("method", "manager"))
     ]
     yield f"### `{title}`"
-    common = common_arguments_of(function)
-    yield signature(f"{''.join(decorators)}{keyword} {title.rpartition('.')[2]}", node, f" -> {result}", common)
+    name = f"{''.join(decorators)}{keyword} {title.rpartition('.')[2]}"
+    if title in WITH_ARGUMENTS_OF_ANOTHER:
+        yield f"```python\n{name}(...) -> {result}\n```"
+    else:
+        yield signature(name, node, f" -> {result}", common_arguments_of(function))
     yield prose(function.__doc__)
-    yield f"TYPES {title.partition('.')[0]} {ast.unparse(node.args)} {result} {'COMMON' if common else ''}"
 
 
 def default_of(field):
@@ -180,6 +194,14 @@ def without_attributes(docstring: str, fields: list[str]) -> tuple[str, dict[str
     return docstring, {}
 
 
+def error_parts(cls):
+    """Yield what the head of the page on errors does not say: it has their hierarchy, and the rule for reasons."""
+    if cls not in public_members(errors):
+        yield f"A subclass of {' and '.join(f'`{base.__name__}`' for base in cls.__bases__)}."
+    if issubclass(cls, errors.NodeError) and cls.reason != re.sub(r"\B([A-Z])", r"_\1", cls.__name__).upper():
+        yield f'Its `reason` is "{cls.reason}".'
+
+
 def class_parts(title, cls, choice):
     definition = definition_of(cls)
     members = {name_of(node): node for node in definition.body}
@@ -187,9 +209,7 @@ def class_parts(title, cls, choice):
     methods = [name for name in names if isinstance(getattr(cls, name, None), FunctionType | MethodType)]
     yield f"### `{title}`"
     if issubclass(cls, BaseException):
-        yield f"A subclass of {' and '.join(f'`{base.__name__}`' for base in cls.__bases__)}."
-        if issubclass(cls, errors.NodeError):
-            yield f'Its `reason` is "{cls.reason}".'
+        yield from error_parts(cls)
     elif "__init__" in names:
         yield signature(title, members["__init__"])
     fields = [name for name in names if name not in methods]
@@ -255,25 +275,6 @@ def anchor_of(title):
     return title.lower().replace(".", "")
 
 
-def with_links(name, pages):
-    """Link each function of a page to the classes of its signature, because a block of code cannot have links."""
-    targets = {
-        title: f"{'' if other == name else other}#{anchor_of(title)}"
-        for other, page in pages.items()
-        for title in re.findall(r"^### `((?:\w+\.)?[A-Z]\w+)`$", page, re.MULTILINE)
-    }
-
-    def links(line):
-        module, *words = re.findall(r"\w+", line[1])
-        titles = dict.fromkeys(f"{module}.{word}" if f"{module}.{word}" in targets else word for word in words)
-        linked = [f"[`{title}`]({targets[title]})" for title in titles if title in targets]
-        if "COMMON" in words:
-            linked.append(f"[common arguments]({'' if name == 'python-api.md' else 'python-api.md'}#common-arguments)")
-        return f"See {', '.join(linked)}.\n\n" if linked else ""
-
-    return TYPES_LINE.sub(links, pages[name])
-
-
 def python_pages():
     """Return the text of each page by its path."""
     text = with_entries(OUTLINE.read_text())
@@ -281,9 +282,10 @@ def python_pages():
     text = text.replace("ERROR_TREE", "\n".join(error_tree(list(filter(inspect.isclass, public_members(errors))))))
     text = text.replace("| OrNone", "| None")  # Only a type checker tells the two apart.
     text = re.sub(r" \(K\d+\)", "", text)  # The numbers of rules are for the developers of the bank.
+    text = re.sub("|".join(SAID_ELSEWHERE), "", text)
     _, *parts = re.split(r"^=== (.*)\n", text, flags=re.MULTILINE)
     pages = dict(zip(parts[::2], parts[1::2], strict=True))
-    return {FOLDER / name: with_links(name, pages).replace("\n\n", NOTICE, 1).rstrip() + "\n" for name in pages}
+    return {FOLDER / name: page.replace("\n\n", NOTICE, 1).rstrip() + "\n" for name, page in pages.items()}
 
 
 if __name__ == "__main__":
