@@ -7,9 +7,20 @@ from bankctl.parsing.global_flags import REMOTE
 from bankctl.program import PROGRAM
 from bankd.base.terminal.help import usage_line
 from bankd.base.terminal.parameters import Option
-from docs.generators.flags import FlagGroup, anchor_of, code, flag_groups, parameter_parts, table
+from docs.generators.flags import (
+    FlagGroup,
+    Row,
+    anchor_of,
+    arguments_section,
+    code,
+    example_parts,
+    flag_groups,
+    parameter_parts,
+    shared_arguments,
+    table,
+)
 
-USUAL_TIMEOUT_S = 5  # The page names this limit once, and any other at its command.
+USUAL_TIMEOUT_S = 5  # The page names this limit and the commands without one once, and any other at its command.
 CONNECTION_FLAGS = "[connection flags](#connection-flags)"
 # For each heading, its flags by a command that has them.
 SHARED_FLAGS = {
@@ -27,6 +38,13 @@ SHARED_FLAGS = {
     "flags for input files": {"batch": "--format --sheet --encoding --column --ignore --decimal-mark --units"},
     "flags for confirmation": {"period close": "--dry-run --confirm --yes"},
     "flags for membership changes": {"cluster add-node": "--address --dry-run"},
+}
+SHARED_ARGUMENTS = {
+    "balance": "ACCOUNT",
+    "transfer": "FROM TO AMOUNT",
+    "hold show": "HOLD",
+    "batch": "FILE",
+    "backup run": "ARCHIVE",
 }
 PAGE_HEAD = """\
 # bankctl
@@ -77,24 +95,28 @@ Both `bankctl` and [`bankd`](bankd.md) use these:
 def bankctl_page() -> str:
     commands = [command for command in PROGRAM.leaves() if isinstance(command, Command)]
     groups = flag_groups(SHARED_FLAGS, commands)
+    arguments = shared_arguments(SHARED_ARGUMENTS, commands)
     parts = [
         PAGE_HEAD,
-        *global_flags_section(),
+        *global_flags_section(commands),
+        arguments_section(arguments),
         "## Shared flags\n\nSeveral commands take these flags. Each command below names the ones that it takes.\n",
         *(group.section for group in groups),
         "## Commands\n",
-        table(("command", "what it does"), map(contents_row, commands)),
-        *(part for command in commands for part in command_section(command, groups)),
+        table(("subject", "commands"), contents_rows(commands)),
+        *(part for command in commands for part in command_section(command, groups, arguments)),
     ]
     return "\n".join(parts)
 
 
-def global_flags_section() -> Iterator[str]:
+def global_flags_section(commands: Sequence[Command]) -> Iterator[str]:
     columns = ("flag", "meaning", "default", "environment")
     yield "## Flags of every command\n"
     yield "### Connection flags\n"
     yield table(columns, (global_flag_row(flag) for flag in PROGRAM.shared_flags if flag.word in REMOTE))
-    yield f"Without `--timeout`, a command gives up after {USUAL_TIMEOUT_S} s, unless its section says otherwise.\n"
+    yield f"Without `--timeout`, a command gives up after {USUAL_TIMEOUT_S} s, unless its section says otherwise."
+    unlimited = [code(one.typed) for one in commands if one.timeout_s is None and "--timeout" not in one.ignores]
+    yield f"These have no time limit then: {', '.join(unlimited)}.\n"
     yield "### Flags for output and help\n"
     yield table(columns, (global_flag_row(flag) for flag in PROGRAM.shared_flags if flag.word not in REMOTE))
 
@@ -103,22 +125,23 @@ def global_flag_row(flag: Option) -> tuple[str, str, str, str]:
     return code(flag.typed), flag.help, code(flag.default_text), code(flag.envvar)
 
 
-def contents_row(command: Command) -> tuple[str, str]:
-    return f"[{command.typed}]({anchor_of(command.typed)})", command.summary
+def contents_rows(commands: Sequence[Command]) -> Iterator[tuple[str, str]]:
+    """Yield a row of links for each section of `bankctl --help`. A command's summary stands at the command."""
+    for subject, words in PROGRAM.sections.items():
+        names = [command.typed for command in commands if command.path[0] in words]
+        yield subject, ", ".join(f"[{name}]({anchor_of(name)})" for name in names)
 
 
-def command_section(command: Command, groups: Sequence[FlagGroup]) -> Iterator[str]:
+def command_section(command: Command, groups: Sequence[FlagGroup], arguments: Sequence[Row]) -> Iterator[str]:
     yield f"### {command.typed}\n\n`{usage_line(PROGRAM, command)}`\n\n{command.sentence}\n"
     if command.about:
         yield f"{command.about}\n"
-    yield from parameter_parts(command, groups)
+    yield from parameter_parts(command, groups, arguments)
     if command.ignores:
         yield f"It ignores {ignored_flags(command)}.\n"
-    if "--timeout" not in command.ignores and command.timeout_s != USUAL_TIMEOUT_S:
-        limit = "has no time limit" if command.timeout_s is None else f"gives up after {command.timeout_s:g} s"
-        yield f"Without `--timeout` it {limit}.\n"
-    examples = "\n".join(f"bankctl {example}" for example in command.examples)
-    yield f"```text\n{examples}\n```\n"
+    if "--timeout" not in command.ignores and command.timeout_s not in (None, USUAL_TIMEOUT_S):
+        yield f"Without `--timeout` it gives up after {command.timeout_s:g} s.\n"
+    yield from example_parts("bankctl", command)
 
 
 def ignored_flags(command: Command) -> str:

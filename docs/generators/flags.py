@@ -1,4 +1,4 @@
-"""Make the tables of arguments and flags for the pages of bankctl and bankd, and explain each shared flag only once."""
+"""Make the tables of arguments and flags for the pages of bankctl and bankd, and explain each shared one only once."""
 
 from collections.abc import Iterable, Mapping, Sequence
 
@@ -35,11 +35,22 @@ def flag_groups(outline: Mapping[str, Mapping[str, str]], commands: Iterable[Com
     ]
 
 
-def parameter_parts(command: Command, groups: Sequence[FlagGroup]) -> list[str]:
-    """Return a table of the command's arguments and own flags, and a line that names its shared flags."""
+def shared_arguments(outline: Mapping[str, str], commands: Iterable[Command]) -> list[Row]:
+    """Return the rows of the arguments in an outline, which names them by a command that has them."""
+    rows = {(command.typed, one.metavar): row_of(one) for command in commands for one in command.arguments}
+    return [rows[command, name] for command, names in outline.items() for name in names.split()]
+
+
+def arguments_section(rows: Sequence[Row]) -> str:
+    introduction = "These arguments have the following meanings, unless a command gives another."
+    return f"## Shared arguments\n\n{introduction}\n\n{table(('argument', 'meaning'), rows)}"
+
+
+def parameter_parts(command: Command, groups: Sequence[FlagGroup], explained: Sequence[Row]) -> list[str]:
+    """Return a table of the command's own arguments and flags, and a line that names its shared flags."""
     flags = [flag for flag in command.flags if not flag.hidden]
     shared_rows = {row for group in groups for row in group.rows}
-    arguments = [row_of(argument) for argument in command.arguments]
+    arguments = [row for row in map(row_of, command.arguments) if row not in explained]
     own_flags = [row for row in map(row_of, flags) if row not in shared_rows]
     parts = []
     if arguments or own_flags:
@@ -51,6 +62,18 @@ def parameter_parts(command: Command, groups: Sequence[FlagGroup]) -> list[str]:
     if shared:
         parts.append(f"{'More flags' if own_flags else 'Flags'}: {', '.join(shared)}.\n")
     return parts
+
+
+def example_parts(program: str, command: Command) -> list[str]:
+    """Return the block of a command's examples, unless it would only repeat the usage line.
+
+    An example that only adds a flag for the output to another example is left out.
+    """
+    repeats = {f"{example} {flag}" for example in command.examples for flag in ("-o json", "-o csv", "-q")}
+    examples = [example for example in command.examples if example not in repeats]
+    if examples == [command.typed]:
+        return []
+    return ["\n".join(["```text", *(f"{program} {example}" for example in examples), "```\n"])]
 
 
 def row_of(parameter: Argument | Option) -> Row:
