@@ -65,9 +65,9 @@ def check_shortfall(bank, payment):
     if not done.ok:
         if done.error.shortfall != 1:
             bank.transfer("ext", "ann", done.error.shortfall - 1)
-        assert bank.try_submit(payment).error.shortfall == 1
+        assert bank.try_submit(payment, tx_id="second").error.shortfall == 1
         bank.transfer("ext", "ann", 1)
-        assert bank.try_submit(payment).ok
+        assert bank.try_submit(payment, tx_id="third").ok
     assert told(dry_run(bank, payment, "first")) == told(bank.try_submit(payment, tx_id="first"))
 
 
@@ -130,10 +130,10 @@ def test_refusal_by_a_limit_says_what_was_used_before_and_what_the_payment_needs
         set_up(bank, 100, owed=owed)
         bank.update_account("ann", velocity=[Limit("out", "day", 3 + left, count)])
         bank.transfer("ann", "shop", 3)
-        if error := bank.try_submit(payment).error:
+        if error := bank.try_submit(payment, tx_id="first").error:
             assert (error.exceeded,) == bank.get_account("ann").velocity
             bank.update_account("ann", velocity=[])
-            bank.submit(payment)
+            bank.submit(payment, tx_id="second")
             assert bank.get_balance("ann").available == 97 - int(error.metadata["needed"])
 
 
