@@ -245,7 +245,7 @@ def fault_of(step: Step, result: Result, refunds: Refunds) -> Fault:
         message += "".join(f"; line {line} was {note}" for line, note in notes)
         message += "; write a new tx_id only if this row was never paid, not even under the id of another row"
         if differs_in_labels(result) or hides_difference(result):
-            message += f"; if it is the same payment, {leave_out}, or give its first --label"
+            message += f"; if it is the same payment, {leave_out}"
     elif result.repeated:
         message += "; to try it again, write a new tx_id"
     return Fault(payment.line, message)

@@ -98,6 +98,11 @@ class Tally:
         self._progress.advance(len(outcomes))
         self._progress.hide()
 
+    def note_missing_output(self) -> None:
+        """Let the error of the interrupted command say that some outcomes were not printed."""
+        self._size = f"the output lacks some rows, and --dry-run shows which are paid; {self._size}"
+        self._publish(self._counts)
+
     def finish(self) -> Exit:
         """Print the summary, and return the exit code.
 

@@ -331,7 +331,11 @@ def send(context: CommandContext, file: str, prepared: Prepared, batch_id: str) 
     tally = Tally(context, file, plan.step_count, how_to_resume(batch_id, context.id_prefix), size=plan.size)
     sending = Sending(context, prepared, tally)
     line = partial(line_of, context.printer)
-    context.printer.listing(Listing("rows", COLUMNS, sending.results(), line, is_wide=plan.is_wide))
+    try:
+        context.printer.listing(Listing("rows", COLUMNS, sending.results(), line, is_wide=plan.is_wide))
+    except KeyboardInterrupt:  # It came while rows were printed. During a request, `Sending` catches it.
+        tally.note_missing_output()
+        raise
     code = tally.finish()
     for note in () if prepared.failure else sending.sums.lines():  # After a failure, the total is not checked yet.
         context.printer.note(note)

@@ -9,8 +9,8 @@ with --allow-lookalikes.
 | new | of the last DAYS days, or since the day of --owed-since, however long ago |
 | continued | since it was begun, such as its unpaid rows that were then sent alone. Earlier ones were accepted then. |
 
-A row with a corrected amount has no twin. But if another row equals one of an earlier file, refunded or not, this file
-may be its correction. Then each other payment of that file is the twin of a changed row with the same accounts.
+A row with a corrected amount has no twin. But if another row equals an earlier payment, refunded or not, this file may
+be a correction. Then each payment that may belong to the corrected file is the twin of a changed row with its accounts.
 
 A row whose id is on record has no twins, because sending it moves nothing.
 """
@@ -101,14 +101,33 @@ def find_payments(
     own_ids = {step.row_id(row) for step in plan.steps() for row in step.payments} if search.found else set()
     payments = {id_: one for id_, one in search.found.items() if id_ not in own_ids and one.index > after_index}
 
-    earlier_files = set(map(sent_file, payments.values())) - {None}
     unchanged = set(map(key_of, payments.values()))
-    changed = [request for request in unsent if key_of(request) not in unchanged] if earlier_files else []
+    changed = [request for request in unsent if key_of(request) not in unchanged] if payments else []
     if changed and not search.unchecked:
-        search = new_search(changed, wanted=lambda one: sent_file(one) in earlier_files)
+        search = new_search(changed, wanted=may_be_corrected_by(changed, [*payments.values()]))
         search.search()
-        payments |= search.found
+        payments |= {id_: one for id_, one in search.found.items() if id_ not in own_ids and one.index > after_index}
     return [*payments.values()], search
+
+
+def may_be_corrected_by(
+    changed: Sequence[TransferRequest], unchanged: Sequence[Transfer]
+) -> Callable[[Transfer], bool]:
+    """Return a test for whether a payment may belong to the same list as the `unchanged` ones.
+
+    A row may also have been added later, in a file of its own. So a payment of a later file counts, too, unless its
+    reference shows that it is another debt than the changed rows.
+    """
+    files, first_index = set(map(sent_file, unchanged)), min(one.index for one in unchanged)
+    references = {(row.source, row.target, row.reference) for row in changed}
+
+    def test(payment: Transfer) -> bool:
+        file = sent_file(payment)
+        fitting = {(payment.source, payment.target, reference) for reference in (payment.reference, "")}
+        is_other_debt = bool(payment.reference) and references.isdisjoint(fitting)
+        return file in files or (isinstance(file, SentFile) and payment.index > first_index and not is_other_debt)
+
+    return test
 
 
 def unsent_rows(plan: Plan, dry_run: DryRunResult) -> list[Row]:
@@ -127,8 +146,9 @@ def with_refunds(listed: Sequence[Transfer], ledger: Lookups) -> list[Transfer]:
     return [refunded.get(one.tx_id, one) for one in listed]
 
 
-def sent_file(payment: Transfer) -> SentFile | None:
-    return file_of(payment.tx_id.rpartition("#")[0] if payment.leg else payment.tx_id)
+def sent_file(payment: Transfer) -> SentFile | int:
+    """Return the file that a computed id names. Otherwise return the log index, which the rows of one request share."""
+    return file_of(payment.tx_id.rpartition("#")[0] if payment.leg else payment.tx_id) or payment.index
 
 
 def match(rows: Sequence[Row], payments: Sequence[Transfer]) -> list[Fault]:
@@ -157,13 +177,9 @@ def pair_corrections(
     changed_rows = [row for row in rows if key_of(row[1]) not in payment_keys]
     # If the twin of a row is in another file, such as last week's, an equal payment was not changed.
     matched = {(sent_file(twin), key_of(twin)) for twin in twins.values()}
-    standing = [
-        one
-        for one in unmatched
-        if sent_file(one) and (key_of(one) not in row_keys or (sent_file(one), key_of(one)) in matched)
-    ]
+    standing = [one for one in unmatched if key_of(one) not in row_keys or (sent_file(one), key_of(one)) in matched]
     # A refunded payment explains its correction, unless another file has paid the same accounts.
-    files: defaultdict[tuple[str, str], set[SentFile | None]] = defaultdict(set)
+    files: defaultdict[tuple[str, str], set[SentFile | int]] = defaultdict(set)
     for one in standing:
         files[one.source, one.target].add(sent_file(one))
     refunded = [

@@ -334,10 +334,39 @@ def test_sum_is_not_shown_if_the_ledger_cannot_be_asked(send, monkeypatch):
     assert (ran.exit, "39.00" in ran.out + ran.err) == (Exit.UNAVAILABLE, False)
 
 
-def test_many_accounts_take_one_question_in_a_small_bank(send, bank, server):
+def test_many_accounts_take_one_question_for_each_search_in_a_small_bank(send, bank, server):
     pairs = list(zip(NAMES, reversed(NAMES), strict=True))
     bank.transfer("firm", "ann", 1_00)
     bank.transfer("ann", "fay", 1_00, tx_id="early")
     del server.requests[:]
     assert "as early" in send("from,to,amount\n" + "".join(f"{one},{other},1\n" for one, other in pairs), NOV).err
-    assert [method for method, _ in server.requests].count(Method.LIST_TRANSFERS) == 1
+    assert [method for method, _ in server.requests].count(Method.LIST_TRANSFERS) == 2  # twins, then corrections
+
+
+@pytest.mark.parametrize("refunded", [[], ["a"]])
+def test_corrected_row_is_listed_although_the_files_have_their_own_ids(send, bank, refunded):
+    send(WITH_IDS.format("a", "b"), NOV)
+    for tx_id in refunded:
+        bank.reverse(tx_id)
+    ran = send(WITH_IDS.format("c", "d").replace("19.00", "1.90"), f"{DEC} -o json")
+    assert refused(ran) == ("LOOKALIKES", [3] if refunded else [2, 3])
+
+
+@pytest.mark.parametrize(
+    ("is_later", "reference", "lines"), [(True, "i7", [2, 3, 4]), (True, "i6", [2, 3]), (False, "i7", [2, 3])]
+)
+def test_corrected_row_is_listed_if_a_later_file_has_added_it(send, is_later, reference, lines):
+    head = "from,to,amount,reference\n"
+    first, added = f"{head}firm,ann,20.00,\nfirm,ben,19.00,\n", f"{head}firm,cem,50.00,{reference}\n"
+    for number, content in enumerate([first, added] if is_later else [added, first]):
+        assert send(content, f"--batch-id b{number} --expect-total any").exit is Exit.OK
+    assert refused(send(f"{first}firm,cem,55.00,i7\n", f"{DEC} -o json")) == ("LOOKALIKES", lines)
+
+
+def test_signal_while_rows_are_printed_says_that_the_output_is_incomplete(send, bank, monkeypatch):
+    def interrupted(*_):
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr("bankctl.commands.batch.line_of", interrupted)
+    ran = send(PLAIN, NOV)
+    assert ("the output lacks some rows" in ran.err, ran.out, paid(bank)) == (True, "", 39_00)

@@ -158,7 +158,8 @@ def test_tenant_is_advised_to_leave_a_paid_transaction_out_and_learns_no_field(s
     file = "transaction,tx_id,from,to,amount\n1,both,pool,pooled:v,1.00\n1,both,pool,pooled:w,2.00\n"
     send("pooled", file, "--batch-id t1 --label batch=1")
     said = send("pooled", file, "--batch-id t2 --label batch=2").err
-    assert "same payment, leave the row out with the rest of its transaction, or give its first --label" in said
+    assert "same payment, leave the row out with the rest of its transaction" in said
+    assert "--label" not in said  # With the first label, an undo of this file would refund that one, too.
     assert "client_tx_id" not in said
     assert send("pooled", file.replace("2.00", "3.00"), "--batch-id t2 --label batch=1").err == said
     assert send("pooled", file, "--batch-id t2 --label batch=1 --skip-paid-ids").exit is Exit.OK
