@@ -50,6 +50,9 @@ SAID_ELSEWHERE = (
     r"(?<=- `AccountNotFound`): the account does not exist\.(?=\n[^ ])",
 )
 SECTION = re.compile(r"^(Args|Attributes|Raises|Returns|Yields):\n((?: .*\n?)+)", re.MULTILINE)
+TYPES_LINE = re.compile(r"^TYPES (.*)\n\n", re.MULTILINE)
+# These results only share their name with a class on the pages, so they get no link.
+NAMESAKES = {"Pending", "Outbox.Report"}
 ENTRY_LINE = re.compile(r"^::: (.*)\n+", re.MULTILINE)
 NOTICE = "\n\n<!-- Made by `make docs` from the docstrings and docs/generators/python_page.txt; do not edit. -->\n\n"
 
@@ -157,6 +160,7 @@ def function_parts(title, function):
     else:
         yield signature(name, node, f" -> {result}", common_arguments_of(function))
     yield prose(function.__doc__)
+    yield f"TYPES {title.partition('.')[0]} {result}"
 
 
 def default_of(field):
@@ -275,6 +279,27 @@ def anchor_of(title):
     return title.lower().replace(".", "")
 
 
+def with_links(name, pages):
+    """Link each function of a page to the classes of its result, because a block of code cannot have links."""
+    targets = {
+        title: f"{'' if other == name else other}#{anchor_of(title)}"
+        for other, page in pages.items()
+        for title in re.findall(r"^### `((?:\w+\.)?[A-Z]\w+)`$", page, re.MULTILINE)
+    }
+
+    def links(line):
+        module, *words = re.findall(r"\w+", line[1])
+        titles = dict.fromkeys(f"{module}.{word}" if f"{module}.{word}" in targets else word for word in words)
+        linked = [
+            f"[`{title}`]({targets[title]})"
+            for title in titles
+            if title in targets and NAMESAKES.isdisjoint([title, f"{module}.{title}"])
+        ]
+        return f"See {', '.join(linked)}.\n\n" if linked else ""
+
+    return TYPES_LINE.sub(links, pages[name])
+
+
 def python_pages():
     """Return the text of each page by its path."""
     text = with_entries(OUTLINE.read_text())
@@ -285,7 +310,7 @@ def python_pages():
     text = re.sub("|".join(SAID_ELSEWHERE), "", text)
     _, *parts = re.split(r"^=== (.*)\n", text, flags=re.MULTILINE)
     pages = dict(zip(parts[::2], parts[1::2], strict=True))
-    return {FOLDER / name: page.replace("\n\n", NOTICE, 1).rstrip() + "\n" for name, page in pages.items()}
+    return {FOLDER / name: with_links(name, pages).replace("\n\n", NOTICE, 1).rstrip() + "\n" for name in pages}
 
 
 if __name__ == "__main__":
