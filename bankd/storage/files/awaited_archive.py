@@ -89,6 +89,17 @@ def choose(lock_path: Path) -> None:
     _delete(lock_path.with_suffix(_LEFT_SUFFIX))
 
 
+def guard_against_0_12(lock_path: Path) -> None:
+    """Write the two markers without which a program of 0.12.0 would pay outside this archive. Raises FileUnusable."""
+    own, switch = lock_path.with_suffix(".wait"), lock_path.with_name(f"{_WAITS_IN_0_12}.wait")
+    present = [path for path in shipper_files(lock_path.parent) if path.suffix == ".wait"]
+    if set(present) != {own, switch}:
+        for path in set(present) - {own}:  # The switch has the clean start of the archive that it was made for.
+            _delete(path)
+        _create(own)
+        _create(switch)
+
+
 def keep(lock_path: Path) -> None:
     """Do `choose` for `backup keep`, and record which archives the folder leaves. Raises as `choose` does."""
     # The record comes first. After a crash in between, a second `keep` would no longer know the former archive.
@@ -164,7 +175,13 @@ def erase_clean_start(lock_path: Path) -> None:
 
 
 def _overwrite(lock_path: Path, start: int) -> None:
-    path = lock_path.with_suffix(_SUFFIX)
+    _write_number(lock_path.with_suffix(_SUFFIX), start)
+    if os.path.lexists(lock_path.with_suffix(".wait")):
+        with suppress(FileNotFoundError):  # 0.12.0 deletes the file if it is opened with `backup_wait=False`.
+            _write_number(lock_path.with_name(f"{_WAITS_IN_0_12}.wait"), start)
+
+
+def _write_number(path: Path, start: int) -> None:
     if path.is_symlink():
         raise FileExistsError(f"{path} is a link")
     with open(path, "r+b", buffering=0) as file:

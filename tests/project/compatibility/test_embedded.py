@@ -109,9 +109,39 @@ PAY_EARLY = """
 import sys
 from bankd import open_bank
 
-with open_bank(sys.argv[1], timeout_s=60) as bank:
+with open_bank(sys.argv[1], backup_wait=False, timeout_s=60) as bank:
     bank.transfer("ann", "bob", 1, tx_id="early")
 """
+
+
+JOB = """
+import sys
+from bankd import open_bank
+
+with open_bank(sys.argv[1], timeout_s=60) as bank:
+    print(bank.try_transfer("ann", "bob", 1, timeout_s=5).error.reason)
+"""
+OUTDATED = """
+import sys
+from bankd import open_bank
+from bankd.errors import BankReplaced
+
+try:
+    open_bank(sys.argv[1], backup=sys.argv[2], backup_wait=True, timeout_s=60)
+except BankReplaced as error:
+    print(error.can_restore)
+"""
+
+
+def test_folder_that_waits_makes_0_12_0_wait_too(release_0_12_0, tmp_path):
+    folder, archive = tmp_path / "bank", tmp_path / "archive"
+    with opened(folder, archive) as bank:
+        open_accounts(bank)
+    assert release_0_12_0.output("-c", JOB, folder) == "NO_BACKUP\n"
+    for instance in folder, tmp_path / "next":
+        with opened(instance, archive) as bank:
+            pay(bank)
+    assert release_0_12_0.output("-c", OUTDATED, folder, archive) == "True\n"
 
 
 def test_folder_in_which_0_12_0_has_paid_outside_the_archive_is_never_set_aside(release_0_12_0, tmp_path):
