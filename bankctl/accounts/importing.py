@@ -26,6 +26,7 @@ from bankctl.batch.former_ids import refuse_former_names
 from bankctl.batch.guard.checks import refusal
 from bankctl.batch.tally import CHUNK_ROWS, NOT_SENT, Tally, error_words
 from bankctl.errors import OutOfTime
+from bankctl.ledger.currencies import Currencies
 from bankctl.ledger.lookups import Lookups
 from bankctl.printing.columns import CURRENCY, INT, MONEY, TEXT, YES_NO, Column, Row, currency_values, money_in
 from bankctl.printing.output import Listing
@@ -184,9 +185,13 @@ class Import:
         rows = {row.account: row for row in self._accounts} if self.compared else {}
         if not rows:
             return
+        currencies = Currencies(self._context)
         for account in Lookups(self._context).existing(rows, self._last_index):
             row = rows[account.account]
-            if differences := row.settings.differences(account, self.compared):
+            settings = row.settings
+            if account.currency and not settings.currency.code:  # The default currency has got a code.
+                settings = attrs.evolve(settings, currency=currencies.named(""))
+            if differences := settings.differences(account, self.compared):
                 self._differences[row.account] = differences
             if account.updated_index and row.has_two_writes:
                 self._updated.add(row.account)

@@ -377,3 +377,9 @@ def test_a_setting_that_is_wrong_is_named_before_anything_is_sent(cells, sentenc
     with pytest.raises(FileInvalid) as caught:
         read_accounts(Source(f"account,{cells}\n".encode(), "csv"), currencies=lambda: currencies)
     assert [(fault.line, fault.sentence[: len(sentence)]) for fault in caught.value.faults] == [(2, sentence)]
+
+
+def test_second_run_finds_no_change_if_the_default_currency_has_a_code(ask, bank):
+    bank.add_currency("EUR", exponent=2, default=True)
+    content = b"account,initial_balance,floor\nplain,1.00,\nben,0.00,-100.00\n"
+    assert [ask(IMPORT, stdin=content).exit for _ in range(2)] == [Exit.OK, Exit.OK]
