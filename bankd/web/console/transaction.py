@@ -3,18 +3,18 @@
 A *follow-up* is a later transaction that refunds this one, or that captures, extends or releases one of its holds.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import Final
 
 import anyio
 import attrs
 
-from bankd.client import Account, BankClient, Hold, Payment, PaymentState, Transfer
+from bankd.client import Account, BankClient, Hold, Payment, PaymentState, Transaction, Transfer
 from bankd.client.rules.lines import PaymentConditions, captures_of, charges_of, holds_of
 from bankd.client.rules.party import WHOLE_BANK
 from bankd.client.rules.rows import transaction_id
-from bankd.client.rules.totals import add_up, has_moved, is_refundable
+from bankd.client.rules.totals import add_up, has_moved, is_charge, is_refundable
 from bankd.client.toolkit.causes import NOTHING_KNOWN
 from bankd.client.toolkit.past import read_background, read_balance_after
 from bankd.client.toolkit.reads import NodeReads, find_late_captures, find_late_charges
@@ -61,6 +61,7 @@ async def transaction(visit: Visit) -> Values:
     total, heading_notes = _heading(payment)
     if late:
         heading_notes.append(f"{total_text(add_up(late))} was captured after the hold had ended")
+    heading_notes += _notes_on_excess(payment, follow_ups)
     if settlements:
         heading_notes.append("it was settled after it had expired (see What followed)")
     return {
@@ -83,7 +84,7 @@ async def transaction(visit: Visit) -> Values:
         "has_more_follow_ups": has_more,
         "refusals": refusals_page,
         **await done_values(visit, lambda leg: (leg.reverses or leg.hold) in own_ids),
-        "refundable": await _refundable_ids(visit, payment, legs, late),
+        "refundable": {one.tx_id: _beyond_page(one, payment) for one in await _refundable(visit, payment, legs, late)},
         "releasable": await _releasable_ids(visit, payment, filter(None, holds)),
         "accounts": await _readable_accounts(visit, [leg.source for leg in legs if leg.source and not leg.target]),
     }
@@ -118,6 +119,17 @@ def _heading(payment: Payment) -> tuple[str, list[str]]:
     captured = total_text(add_up(captures))
     held = [] if total == captured else [f"{total} was held"]
     return captured, [*held, *(note for note in notes(payment) if note != f"{captured} captured")]
+
+
+def _notes_on_excess(payment: Payment, follow_ups: Sequence[Payment]) -> Iterator[str]:
+    """Name what a `settle` has charged beyond the holds: its transfers between the accounts of the reservation."""
+    pairs = {(leg.source, leg.target) for leg in payment.transaction.legs if leg.kind is LegKind.HOLD}
+    for later in follow_ups:
+        rows = later.transaction.legs
+        transfers = [row for row in rows if row.kind is LegKind.TRANSFER and is_charge(row)]
+        excess = [row for row in transfers if (row.source, row.target) in pairs]
+        if excess and any(row.hold in payment.holds for row in rows):
+            yield f"{total_text(add_up(excess))} more was charged by {later.transaction.tx_id}"
 
 
 def _captured_and_refunded(hold: Hold) -> tuple[int, int]:
@@ -209,17 +221,24 @@ async def _refused_follow_ups(visit: Visit, payment: Payment, start: str) -> Fou
     return await find_payments(visit.bank, wanted, start, account=account)
 
 
-async def _refundable_ids(
+async def _refundable(
     visit: Visit, payment: Payment, legs: Sequence[Transfer], late: Sequence[Transfer]
-) -> list[str]:
-    """Return the ids that get a button for a refund: the payment's, and those of the captures of these legs' holds."""
+) -> list[Transaction]:
+    """Return what gets a button for a refund: the payment, and the captures of these legs' holds."""
     if not visit.may_write:
         return []
     holds, leg_ids = holds_of(legs, payment.holds), {leg.tx_id for leg in legs}
     captures = filter(is_refundable, [*captures_of(holds), *(row for row in late if row.named_hold in leg_ids)])
     ids = [tx_id for tx_id in dict.fromkeys(map(transaction_id, captures)) if tx_id != payment.transaction.tx_id]
     later = [await visit.bank.get_transaction(tx_id) for tx_id in ids[:FOLLOW_UPS_MAX]]
-    return [one.tx_id for one in (payment.transaction, *later) if one and await is_offered(visit, Refund(one))]
+    return [one for one in (payment.transaction, *later) if one and await is_offered(visit, Refund(one))]
+
+
+def _beyond_page(refundable: Transaction, payment: Payment) -> bool:
+    """Whether a later transaction has charged more than this payment's holds, so that its button must name it."""
+    own_ids = {leg.tx_id for leg in payment.transaction.legs}
+    charges = [leg for leg in refundable.legs if is_refundable(leg) and leg.tx_id not in own_ids]
+    return any((leg.hold or leg.named_hold) not in own_ids for leg in charges)
 
 
 async def _releasable_ids(visit: Visit, payment: Payment, holds: Iterable[Hold]) -> list[str]:

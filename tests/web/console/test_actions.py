@@ -510,3 +510,19 @@ def test_tenant_acts_under_its_token_with_its_id_prefix_and_logs_no_denial(tmp_p
             assert buttons(web, "transaction", "sale") == []
         assert bank.get_account("acme:till").balance == 5_00 + 7_79
     assert "call=dry_run" not in "".join(path.read_text() for path in tmp_path.rglob("*.log"))
+
+
+def test_button_on_a_hold_names_a_transaction_that_also_captured_other_holds(bank, web):
+    holds = [bank.hold(payer, "shop", 11_00, tx_id=f"stay-{payer}") for payer in ("ann", "bob")]
+    bank.submit([*map(legs.capture, holds)], tx_id="night")
+    bank.capture(bank.hold("ann", "shop", 5_00, tx_id="alone"))
+    assert [buttons(web, "transaction", hold) for hold in ("stay-ann", "alone")] == [
+        ["Refund all of night"],
+        ["Refund"],
+    ]
+
+
+def test_heading_of_a_reservation_names_what_was_settled_beyond_it(bank, web):
+    bank.reserve(["ann", "bob"], "shop", 10_00, tx_id="job")
+    bank.settle("job", 45_00, beyond_hold=True, tx_id="done")
+    assert "35.00 more was charged by done" in text_of(web.get("/transaction?id=job"))
