@@ -50,21 +50,21 @@ def valid_root_path(given: str) -> str:
     return path
 
 
-def open_folder(bank: str, *, allow_writes: bool, no_backup_wait: bool) -> AbstractContextManager[object]:
+def open_folder(bank: str, *, create: bool, no_backup_wait: bool) -> AbstractContextManager[object]:
     """Run the folder's bank in this process unless another runs it, so that it stays open when workers restart."""
     from bankd.embedded import WAIT_IF_ARCHIVED, open_bank
     from bankd.embedded.environment import lacks_bank
     from bankd.embedded.folder_socket import why_no_socket
 
     folder = Path(bank)
-    if lacks_bank(folder) and not allow_writes:
+    if lacks_bank(folder) and not create:
         raise UsageError(
-            f"there is no bank in {folder} (correct the path, or mount its volume; for a new bank, pass --allow-writes)"
+            f"there is no bank in {folder} (correct the path, or mount its volume; for a new bank, pass --create)"
         )
     if (why := why_no_socket(folder)) is not None:
         raise DataDirUnusable(f"the workers of the web server need a socket to reach the bank, but {why}")
     backup_wait = False if no_backup_wait else WAIT_IF_ARCHIVED
-    return open_bank(bank, shared=True, create=allow_writes, backup_wait=backup_wait)
+    return open_bank(bank, shared=True, create=create, backup_wait=backup_wait)
 
 
 def auth_mode(url: str) -> AuthMode | None:

@@ -272,7 +272,8 @@ def _folder_of(where: FilePath) -> Path | None:
     """
     if is_monkey_patched():
         raise CannotEmbed(
-            "an embedded bank cannot run under gevent or eventlet (run `bankd serve FOLDER --shared`, and open its URL)"
+            "an embedded bank cannot run under gevent or eventlet (run `bankd serve FOLDER`, for a new bank also "
+            "`bankd begin FOLDER`, and open its URL)"
         )
     if not __debug__:
         raise CannotEmbed("a bank guards its state with assertions (run Python without -O and PYTHONOPTIMIZE)")

@@ -41,7 +41,7 @@ def create_app(
     allowed_hosts: Collection[str] = (),
     chart: Chart | FilePath | None = None,
     session_key: str | None = None,
-    create: bool = True,
+    create: bool = False,
     backup_wait: bool = WAIT_IF_ARCHIVED,
     **options: Any,
 ) -> FastAPI:
@@ -97,7 +97,7 @@ def build_app(
         raise ValueError(f"allowed_hosts must be a list of names, such as [{allowed_hosts!r}]")
     names = [name if name == "*" else host_name(name) for name in allowed_hosts]
     # A read-only server must not create a folder's bank: the empty bank would look as if all accounts were gone.
-    may_create = create and (bank == MEMORY or (people is not None and people.may_write))
+    may_create = bank == MEMORY or (create and people is not None and people.may_write)
     clients = Clients(
         bank, options, serves_without_token=people is not None, create=may_create, backup_wait=backup_wait
     )

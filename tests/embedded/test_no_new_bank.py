@@ -101,8 +101,15 @@ def assert_write_finds_no_bank(app, folder):
     assert "there is no bank in" in answer.json()["detail"]
 
 
+def test_servers_beside_an_application_make_no_bank_of_its_empty_folder(tmp_path, capsys):
+    assert main(["web", str(tmp_path), "--allow-writes", "--listen", free_address()]) == Exit.USAGE
+    assert main(["serve", str(tmp_path), "--shared"]) == Exit.UNHEALTHY
+    assert (capsys.readouterr().err.count("there is no bank"), os.listdir(tmp_path)) == (2, [])
+    assert_write_finds_no_bank(create_app(tmp_path / "bank", **WRITERS), tmp_path / "bank")
+
+
 def test_application_does_not_replace_a_bank_that_is_lost_before_its_first_request(folder):
-    app = create_app(folder, **WRITERS)
+    app = create_app(folder, **WRITERS, create=True)
     shutil.rmtree(folder)
     assert_write_finds_no_bank(app, folder)
 

@@ -29,7 +29,7 @@ TYPESCRIPT = ("openapi-fetch@0.17.0", "openapi-typescript@7.13.0", "typescript@5
 @pytest.fixture
 def server(tmp_path):
     (tmp_path / "bank").mkdir()
-    with serving(tmp_path, tmp_path / "bank", "--allow-writes") as server:
+    with serving(tmp_path, tmp_path / "bank", "--allow-writes", "--create") as server:
         for name, path in (("create_account", "accounts"), ("create_transaction", "transactions")):
             assert server.call(f"/v1/{path}", EXAMPLES[name]["key"], EXAMPLES[name]["body"])[0] == 201
         yield server

@@ -45,7 +45,7 @@ def start(tmp_path, monkeypatch, capsys, open_url, secured_url):
 @pytest.mark.parametrize(
     ("line", "anonymous"),
     [
-        ("folder --allow-writes", "write"),
+        ("folder --allow-writes --create", "write"),
         ("{open}", "read"),
         ("{open} --allow-writes", "write"),
         (f"{{open}} {REMOTE} --allow-remote-anonymous", "read"),
@@ -106,7 +106,7 @@ def test_it_takes_over_the_folder_of_an_application_and_answers_a_long_poll_when
     bank = open_bank(tmp_path / "bank", shared=True, timeout_s=60)
     bank.create_account("ann", initial_balance=1000)
     bank.create_account("shop")
-    with bank, serving(tmp_path, tmp_path / "bank", "--allow-writes") as server:
+    with bank, serving(tmp_path, tmp_path / "bank", "--allow-writes", "--create") as server:
         assert server.call("/v1/transfers", "k", PAYMENT)[0] == 201
         assert bank.get_balance("shop").balance == 100
         bank.close()
@@ -128,7 +128,7 @@ def proxied(tmp_path_factory):
     """A server below a path. Its log is checked when it has ended."""
     folder = tmp_path_factory.mktemp("proxied")
     (folder / "bank").mkdir()
-    with serving(folder, folder / "bank", "--allow-writes", "--root-path", "/my/bank/") as server:
+    with serving(folder, folder / "bank", "--allow-writes", "--create", "--root-path", "/my/bank/") as server:
         yield server
     assert set(whole_log(server.process).splitlines()[2:]) <= {"WARNING:  Invalid HTTP request received."}
 

@@ -28,7 +28,7 @@ def python_with(word):
 def test_the_commands_answer_as_shown(tmp_path):
     needs("curl")
     (tmp_path / "my-bank").mkdir()
-    with serving(tmp_path, tmp_path / "my-bank", "--allow-writes") as server:
+    with serving(tmp_path, tmp_path / "my-bank", "--allow-writes", "--create") as server:
         calls = [call for call in commands_of(PAGE.read_text()) if call[0].startswith("curl ")]
         assert len(calls) == 5
         for line, shown in calls:
@@ -50,7 +50,7 @@ def test_the_table_has_every_route():
 
 def test_the_table_and_the_schema_advise_the_same_key_after_any_5xx(tmp_path):
     [row] = [line for line in PAGE.read_text().splitlines() if "**may have paid**" in line]
-    with TestClient(create_app(tmp_path, **WRITERS), "http://localhost") as http:
+    with TestClient(create_app(tmp_path, **WRITERS, create=True), "http://localhost") as http:
         description = http.get("/v1/openapi.json").json()["info"]["description"]
     [paragraph] = [line for line in description.splitlines() if "may have taken effect" in line]
     for advice in row, paragraph:
@@ -59,13 +59,13 @@ def test_the_table_and_the_schema_advise_the_same_key_after_any_5xx(tmp_path):
 
 def test_the_encoded_key_names_the_id_that_the_page_shows(tmp_path):
     tx_id, key = re.search(r"send the id `(\S+)` as `(\S+)`", " ".join(PAGE.read_text().split())).groups()
-    with TestClient(create_app(tmp_path, **WRITERS), "http://localhost") as http:
+    with TestClient(create_app(tmp_path, **WRITERS, create=True), "http://localhost") as http:
         body = {"legs": [{"kind": "open", "account": "ann"}]}
         assert http.post("/v1/transactions", json=body, headers={"Idempotency-Key": key}).json()["tx_id"] == tx_id
 
 
 def test_key_in_quotes_is_refused_unless_they_are_encoded(tmp_path):
-    with TestClient(create_app(tmp_path, **WRITERS), "http://localhost") as http:
+    with TestClient(create_app(tmp_path, **WRITERS, create=True), "http://localhost") as http:
         body = {"legs": [{"kind": "open", "account": "ann"}]}
         quoted, encoded = (
             http.post("/v1/transactions", json=body, headers={"Idempotency-Key": key}) for key in ('"a"', "%22a%22")
@@ -75,6 +75,6 @@ def test_key_in_quotes_is_refused_unless_they_are_encoded(tmp_path):
 
 def test_the_transaction_adds_a_currency_and_pays(tmp_path):
     [body] = [json.loads(block) for block in blocks(PAGE, "json") if '"legs"' in block]
-    with TestClient(create_app(tmp_path, **WRITERS), "http://localhost") as http:
+    with TestClient(create_app(tmp_path, **WRITERS, create=True), "http://localhost") as http:
         assert http.post("/v1/transactions", json=body, headers={"Idempotency-Key": "a"}).json()["ok"]
         assert http.get("/v1/accounts/usd:ann").json()["balance"] == "1500000"

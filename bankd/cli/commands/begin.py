@@ -19,7 +19,7 @@ def begin(*, config_path: str, overrides: Sequence[str]) -> int:
 
     A node with a configuration file begins a bank by itself only once, and only if all its addresses are on loopback.
     It notes that in the file CONFIG.ID.started. An empty node waits for this command if it has that note, cannot write
-    it, has an address beyond loopback, has cluster.manual_begin, or is served from a folder without --shared.
+    it, has an address beyond loopback, has cluster.manual_begin, or is served from a folder.
 
     Start all initial members. Then run the command once, on the machine of one node, with that node's configuration and
     --set flags. The others follow. If one still waits after a restart, run the command there, too. It needs no token,

@@ -49,6 +49,7 @@ def serve(*, config_path: str, overrides: Sequence[str], shared: bool, no_backup
         from bankd.embedded.server import require_shareable, serve_shared
 
         require_shareable(config)
+        require_bank_to_share(Path(config.node.data_dir))
         serve_node = partial(serve_shared, serve_node)
     elif config.cluster.backed_up:
         from bankd.embedded.served_archive import serve_with_archive
@@ -59,7 +60,7 @@ def serve(*, config_path: str, overrides: Sequence[str], shared: bool, no_backup
         return node_serve.run(
             config,
             serve_node,
-            config_file=None if shared else Path(config_path),
+            config_file=Path(config_path),
             backup_wait=not no_backup_wait,
             reload_log=reload_log,
         )
@@ -67,6 +68,15 @@ def serve(*, config_path: str, overrides: Sequence[str], shared: bool, no_backup
         from bankd.embedded.server import with_advice_to_share
 
         raise locked if shared else with_advice_to_share(locked, Path(config.node.data_dir)) from None
+
+
+def require_bank_to_share(folder: Path) -> None:
+    """Raise DataDirUnusable for an empty folder. A new bank would get past the other processes' `create=False`."""
+    from bankd.embedded.environment import lacks_bank
+
+    if lacks_bank(folder):
+        advice = "correct the path, or mount its volume; otherwise start the program that opens the folder first"
+        raise DataDirUnusable(f"there is no bank to share in {folder} ({advice})")
 
 
 def require_data(folder: Path) -> None:

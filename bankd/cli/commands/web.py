@@ -36,6 +36,7 @@ WORKERS_MAX: Final = 64
     help="a host name to accept, besides IP addresses and localhost; * accepts any; may be repeated",
 )
 @option("--allow-writes", is_flag=True, help="take writes for a bank without tokens, such as an embedded one")
+@option("--create", is_flag=True, help="make a new bank if the folder is empty; needs --allow-writes")
 @option("--allow-remote-anonymous", is_flag=True, help="let other users and machines use a bank without tokens")
 @option("--allow-remote-plaintext", is_flag=True, help="accept remote tokens without TLS, behind a proxy")
 @NO_BACKUP_WAIT
@@ -51,6 +52,7 @@ def web(
     tls_key: str | None,
     allow_host: Sequence[str],
     allow_writes: bool,
+    create: bool,
     allow_remote_anonymous: bool,
     allow_remote_plaintext: bool,
     no_backup_wait: bool,
@@ -91,9 +93,11 @@ def web(
     is_folder = not is_url(bank)
     if is_folder and not os.path.isdir(bank):  # A mistyped name must not become a new bank.
         raise UsageError(
-            f"there is no folder {bank} (for a new bank, make an empty folder and pass --allow-writes; "
+            f"there is no folder {bank} (for a new bank, make an empty folder and pass --create; "
             "for a cluster, write bank://HOST:PORT)"
         )
+    if create and not (is_folder and allow_writes):
+        raise UsageError("--create is for a folder, and needs --allow-writes")
     try:
         host, port = split_address(listen)
         options = WebOptions(bank, [host_name(listen), *allow_host], chart, web_start.session_key(), no_backup_wait)
@@ -117,7 +121,7 @@ def web(
     raise_open_files_max()
     with ExitStack() as opened:
         if is_folder:
-            opened.enter_context(web_start.open_folder(bank, allow_writes=allow_writes, no_backup_wait=no_backup_wait))
+            opened.enter_context(web_start.open_folder(bank, create=create, no_backup_wait=no_backup_wait))
         serve(
             attrs.evolve(options, anonymous=anonymous),
             host,

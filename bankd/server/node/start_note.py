@@ -32,7 +32,7 @@ The node in this file's name has had data. If it starts with an empty data direc
 def why_begin_is_needed(config: Config, config_file: Path | None) -> str:
     """Return why this node may not begin a bank by itself, in words that follow "because", or "". Nothing is written.
 
-    `config_file` is None for an embedded or shared bank, which has no other members.
+    `config_file` is None for an embedded bank, which has no other members.
     """
     if config.cluster.manual_begin:
         return "cluster.manual_begin is set"

@@ -52,7 +52,7 @@ FAILING = ("bankd recover bankd.toml {addresses}", "bankd healthcheck bankd.toml
 SERVERS = {
     "serve bankd.toml {addresses}": "waits_for_quorum",
     "gateway bankd.toml --set gateway.listen={0} --set gateway.endpoints={1}": "gateway_serving",
-    "web bank --allow-writes --listen {0}": "/v1/docs",
+    "web bank --allow-writes --create --listen {0}": "/v1/docs",
     "demo --nodes 1 --no-gateway --keep demo": "Ctrl-C here",
 }
 
