@@ -243,7 +243,7 @@ export function makeId(idPrefix: string): string {
 }
 
 /** Refuse `beyondHold` without an id. Otherwise the end of a hold stops a repeated capture. */
-export function requireIdBeyondHold({ beyondHold, txId }: { beyondHold?: boolean | undefined; txId?: string | undefined }): void {
+export function requireIdBeyondHold(beyondHold: boolean, txId: string | undefined): void {
   if (beyondHold === true && txId === undefined) {
     throw new TypeError('beyondHold also pays after the hold has ended, so a repeated call would pay again (pass a txId that a repeat has, too)');
   }

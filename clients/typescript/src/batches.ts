@@ -17,6 +17,7 @@ export type TransferResult = (SentTransfer & { readonly error?: undefined }) | (
 
 const ID_CONFLICT = 255; // in place of a TransferStatus
 const BATCH_ROWS = 1000; // transfers, or legs
+const NOT_SENT = { code: 'UNAVAILABLE', reason: 'NOT_SENT', message: 'not sent, because an earlier request has failed', retryable: true, metadata: {} } as const;
 
 // Of a transfer, and of a result. That may be sent again as it is: its id is the same.
 const TRANSFER_FIELDS: check.Fields<TransferRequest> = {
@@ -55,18 +56,25 @@ export function checkTransfer(transfer: TransferRequest, idPrefix: string): Row 
   };
 }
 
-/** Send writes in requests of BATCH_ROWS, one after the other, and return a result for each. `size` counts the rows of one. */
+/**
+ * Send writes in requests of BATCH_ROWS, one after the other, and return a result for each. `size` counts the rows of one.
+ *
+ * After a request that may succeed later, the rest is not sent. Otherwise a charge could come before its lost top-up, and its id would stay refused.
+ */
 export async function inBatches<Asked extends { readonly txId: string }, Result>(
   all: readonly Asked[],
   size: (one: Asked) => number,
   send: (batch: readonly Asked[]) => Promise<Result[]>,
   { signal }: CallOptions,
 ): Promise<(Result | Failed<Asked>)[]> {
+  let isStopped = false;
   const sendBatch = async (batch: readonly Asked[]): Promise<(Result | Failed<Asked>)[]> => {
     try {
+      if (isStopped && !signal?.aborted) throw toError(NOT_SENT);
       return batch.length === 0 ? [] : await send(batch);
     } catch (error) {
       if (!(error instanceof BankError) && error !== signal?.reason) throw error; // a wrong option
+      isStopped ||= error instanceof BankError && error.retryable;
       const failed = (one: Asked) => ({ ...one, ok: false as const, error: ofRow(error, one.txId) });
       const number = error instanceof InvalidArgumentError ? Number(error.metadata['row']) : NaN;
       const invalid = batch[number];

@@ -17,6 +17,7 @@ import { OutageLog } from './outages.js';
 import { hasToken, refuseNewWrites } from './own_token.js';
 import { ReadMode, type ReadOptions } from './pb/bankd/pb/bank_pb.js';
 import { pause } from './signals.js';
+import { Slots } from './slots.js';
 
 /** The id of a write, under the name that it has in errors. */
 export type WriteId = { readonly client_tx_id: string } | { readonly request_id: string };
@@ -25,6 +26,7 @@ const BEARER = 'Bearer ';
 const DELAY_MS_FIRST = 20;
 const DELAY_MS_MAX = 250;
 const TRY_MS_MIN = 1000;
+const WRITES_AT_ONCE_MAX = 500; // Reads take no slot, because a watch would keep its own for long.
 // True whatever earlier tries did: the ledger's answer to this id, or a fault in the request itself.
 const DEFINITE: ReadonlySet<Code> = new Set(['INVALID_ARGUMENT', 'ALREADY_EXISTS', 'NOT_FOUND']);
 
@@ -59,7 +61,8 @@ export class Calls implements Caller {
   readonly idPrefix: string;
   readonly #token: BankClientOptions['token'];
   readonly #underWay = new Set<Promise<void>>();
-  readonly #admitted: Caller = { call: (method, request, options, id) => this.#run(method, request, options, id) };
+  readonly #writeSlots = new Slots(WRITES_AT_ONCE_MAX);
+  readonly #admitted: Caller = { call: (method, request, options, id) => this.#runInTurn(method, request, options, id) };
   #closed = false;
 
   constructor(addresses: string | readonly string[], given: BankClientOptions) {
@@ -105,6 +108,32 @@ export class Calls implements Caller {
   /** Send the only request of a method. */
   call<I extends DescMessage, O extends DescMessage>(method: DescMethodUnary<I, O>, request: MessageShape<I>, options: CallOptions, id?: WriteId): Promise<MessageShape<O>> {
     return this.asOneCall((caller) => caller.call(method, request, options, id), options);
+  }
+
+  /** Run a call. A write first waits for a slot, within its time. */
+  async #runInTurn<I extends DescMessage, O extends DescMessage>(
+    method: DescMethodUnary<I, O>,
+    request: MessageShape<I>,
+    options: CallOptions,
+    id: WriteId | undefined,
+  ): Promise<MessageShape<O>> {
+    if (id === undefined) return this.#run(method, request, options, id);
+    let { timeoutMs = this.timeoutMs } = options;
+    const { signal } = options;
+    if (!this.#writeSlots.tryTake()) {
+      const end = performance.now() + parseTimeout(timeoutMs);
+      parseSignal(signal);
+      if (!(await this.#writeSlots.wait({ timeoutMs, signal }))) {
+        const message = `not sent, because ${WRITES_AT_ONCE_MAX} other writes of this client were under way for all its time (use transferMany or submitMany)`;
+        throw signal?.aborted ? signal.reason : toError({ code: 'UNAVAILABLE', reason: 'NOT_SENT', message, retryable: true, metadata: id });
+      }
+      timeoutMs = Math.max(end - performance.now(), 1);
+    }
+    try {
+      return await this.#run(method, request, { timeoutMs, signal }, id);
+    } finally {
+      this.#writeSlots.giveBack();
+    }
   }
 
   async #run<I extends DescMessage, O extends DescMessage>(

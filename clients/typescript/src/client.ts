@@ -432,8 +432,8 @@ export class BankClient {
    * Move money many times, in requests of 1000 transfers, one after the other. A transfer that fails does not stop the rest: each has a
    * result, in order, with its `error` if there is one. `timeoutMs` is for each request.
    *
-   * The transfers of one request take effect in order. But if a request fails as a whole, the later ones are still sent, so its retry comes after
-   * them. If other transfers need the money of a transfer, make that one first with `transfer`.
+   * The transfers take effect in order. If a request fails as a whole, and may succeed later, the rest fails with the reason `NOT_SENT`. Then
+   * repeat the call with the same ids.
    */
   async transferMany(transfers: Iterable<TransferRequest>, options: CallOptions = {}): Promise<TransferResult[]> {
     return this.#calls.asOneCall(async (caller) => {
@@ -469,7 +469,6 @@ export class BankClient {
    */
   async submit(transaction: TransactionRequest, options: CallOptions = {}): Promise<SentTransaction> {
     const asked = checkTransaction(transaction, this.#calls.idPrefix);
-    check.requireIdBeyondHold({ beyondHold: asked.legs.some((leg) => 'beyondHold' in leg && leg.beyondHold), txId: transaction.txId });
     const limits: Hinted = check.withFields('options', options, CALL_FIELDS);
     const send = async (caller: Caller) => {
       const left = this.#countdown(caller, limits);
@@ -484,8 +483,7 @@ export class BankClient {
    * Make many transactions, in requests of at most 1000 legs, one after the other. One that fails does not stop the rest: each has a result, in
    * order, with its `error` if there is one. `timeoutMs` is for each request.
    *
-   * The transactions of one request take effect in order. But if a request fails as a whole, the later ones are still sent, so its retry comes
-   * after them. If other transactions depend on a transaction, make that one first with `submit`.
+   * The transactions take effect in order. A request that fails as a whole stops the rest, as in `transferMany`.
    */
   async submitMany(transactions: Iterable<TransactionRequest>, options: CallOptions = {}): Promise<TransactionResult[]> {
     return this.#calls.asOneCall(async (caller) => {
@@ -599,7 +597,7 @@ export class BankClient {
 
   async #settle(caller: Caller, reservation: Transaction | string, request: SettleRequest, options: CallOptions): Promise<SentTransaction> {
     const { amount, force = false, beyondHold = false, ...fields } = check.withFields('the request', request, SETTLE_FIELDS);
-    check.requireIdBeyondHold(request);
+    check.requireIdBeyondHold(beyondHold, fields.txId);
     if (check.money('amount', amount) < 0n) throw invalid('AMOUNT_OUT_OF_RANGE', 'amount must be 0 or more minor units');
     const left = this.#countdown(caller, check.withFields('options', options, CALL_FIELDS));
     const read = (hold: string) =>

@@ -23,6 +23,8 @@ const CHANNEL_OPTIONS = {
   'grpc.dns_min_time_between_resolutions_ms': 1_000, // the default is 30 s: too long after a gateway moved
   'grpc.service_config_disable_resolution': 1, // no look-ups of TXT records
   'grpc.use_local_subchannel_pool': 1, // a channel destroys its sockets, and its successor must not get a silent connection again
+  // Each new channel tries the addresses of a name in another order.
+  'grpc.service_config': JSON.stringify({ loadBalancingConfig: [{ pick_first: { shuffleAddressList: true } }] }),
 };
 // Asking it moves no money and needs no token. Its answer names the server's bank (docs/internals/protocol.md).
 const HEALTH_CHECK = '/grpc.health.v1.Health/Check';
@@ -56,6 +58,7 @@ export class Gateway {
     readonly address: string,
     tls: Tls,
     onSilent: (gateway: Gateway) => void,
+    private readonly isOnly: boolean,
   ) {
     // gRPC would use a proxy for this machine too, and a token may go there in plain text.
     const proxy = { 'grpc.enable_http_proxy': isLoopback(address) ? 0 : 1 };
@@ -93,6 +96,13 @@ export class Gateway {
     this.#wasSilent = true;
   }
 
+  /** The name or the balancer may also lead to servers that are not cut off from the leader. Calls under way finish on the old connection. */
+  #dialAgain(): void {
+    this.#shown = undefined;
+    this.#client.close();
+    this.#client = this.#newClient();
+  }
+
   #disconnect(why: string): void {
     this.#shown = undefined;
     this.#silence.stop();
@@ -109,13 +119,17 @@ export class Gateway {
     metadata: Metadata,
     limits: Limits,
   ): Promise<MessageShape<O> | Failure> {
+    const client = this.#client;
     const answer = await this.#send(`/${method.parent.typeName}/${method.name}`, Buffer.from(toBinary(method.input, request)), metadata, limits);
     if (!(answer instanceof Error)) {
       this.#wasSilent = false;
       this.#silence.resetLimit();
     }
     try {
-      return answer instanceof Error ? readFailure(answer) : fromBinary(method.output, answer);
+      if (!(answer instanceof Error)) return fromBinary(method.output, answer);
+      const failure = readFailure(answer);
+      if (this.isOnly && failure.refusal.reason === 'NO_LEADER' && client === this.#client) this.#dialAgain();
+      return failure;
     } catch (error) {
       const message = `${this.address}: the answer cannot be read`;
       return new Failure({ code: 'INTERNAL', reason: 'ANSWER_UNREADABLE', message, retryable: false, metadata: {} }, true, error);
@@ -240,7 +254,7 @@ export class Gateways {
       if (gateway === this.current) outages.begin(`${gateway.address}: ${SILENT}`);
       this.leave(gateway);
     };
-    this.all = addresses.map((address) => new Gateway(address, tls, onSilent));
+    this.all = addresses.map((address) => new Gateway(address, tls, onSilent, addresses.length === 1));
     this.count = addresses.length;
     this.#current = Math.floor(Math.random() * this.count);
   }

@@ -67,12 +67,14 @@ const FIELDS: check.Fields<TransactionRequest> = { legs: true, txId: false, memo
 /** The id is made here, once, so every try has the same one. */
 export function checkTransaction(request: TransactionRequest, idPrefix: string): Asked {
   if (Array.isArray(request)) throw new TypeError('a transaction must be an object such as { legs: [...] }, not an array');
-  const { legs, txId = check.makeId(idPrefix), memo = '', reference = '', valueDate = '', labels = {} } = check.withFields('transaction', request, FIELDS, ['ok', 'error']);
+  const { legs, txId, memo = '', reference = '', valueDate = '', labels = {} } = check.withFields('transaction', request, FIELDS, ['ok', 'error']);
   if (!Array.isArray(legs)) throw new TypeError(`legs must be an array, not ${check.shown(legs)}`);
   if (legs.length === 0 || legs.length > LEGS_MAX) throw new RangeError(`a transaction has 1 to ${LEGS_MAX} legs, not ${legs.length}`);
+  const checked = Array.from(legs, checkLeg);
+  check.requireIdBeyondHold(checked.some((leg) => 'beyondHold' in leg && leg.beyondHold), txId);
   return {
-    txId: check.newId('txId', txId),
-    legs: Array.from(legs, checkLeg),
+    txId: check.newId('txId', txId === undefined ? check.makeId(idPrefix) : txId),
+    legs: checked,
     memo: check.text('memo', memo),
     reference: check.text('reference', reference),
     valueDate: check.day('valueDate', valueDate),

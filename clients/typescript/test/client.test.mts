@@ -171,11 +171,43 @@ test('each transfer of many has its own result', async () => {
   assert.deepEqual(unknown.map(({ error }) => error instanceof OutcomeUnknownError && error.txId), ['bill', 'second']);
 });
 
-test('a request that fails as a whole does not stop the next one, as in Python', async () => {
+test('a request that fails as a whole stops the next one, as in Python', async () => {
   gateway.script.push({ refuse: 'UNAVAILABLE', retryAfterS: LATER });
   const results = await bank.transferMany(Array.from({ length: 1001 }, (_, number) => ({ ...BILL, txId: `wage-${number}` })));
-  assert.equal(results.filter(({ error }) => error instanceof UnavailableError).length, 1000);
-  assert.deepEqual([...gateway.arrived.keys()], ['wage-1000']);
+  assert.equal(results.filter(({ error }) => error instanceof UnavailableError).length, 1001);
+  assert.deepEqual([gateway.calls, results[1000]?.error?.reason, results[1000]?.error?.metadata], [1, 'NOT_SENT', { client_tx_id: 'wage-1000' }]);
+});
+
+test('writes beyond 500 wait for a slot, and reads do not', async (context) => {
+  const client = new BankClient(gateway.address, { timeoutMs: 60_000 });
+  context.after(() => client.close());
+  const abort = new AbortController();
+  gateway.script.push(...Array<Step>(500).fill('silence'));
+  const allArrived = new Promise<void>((resolve) => (gateway.onCall = () => void (gateway.calls === 500 && resolve())));
+  const stuck = Array.from({ length: 500 }, (_, number) => client.transfer({ ...BILL, txId: `stuck-${number}` }, { signal: abort.signal }).catch(() => {}));
+  await allArrived;
+  const patient = client.transfer({ ...BILL, txId: 'patient' });
+  await assert.rejects(client.transfer({ ...BILL, txId: 'hasty' }, { timeoutMs: 1 }), { name: 'UnavailableError', reason: 'NOT_SENT' });
+  await client.getAccountsPage({});
+  assert.deepEqual([gateway.arrived.has('patient'), gateway.arrived.has('hasty')], [false, false]);
+  abort.abort();
+  await Promise.all(stuck);
+  assert.ok((await patient).ok);
+});
+
+test('a client with one address dials again if its server has no leader', async (context) => {
+  const client = new BankClient(gateway.address, { timeoutMs: 60_000 });
+  context.after(() => client.close());
+  await client.transfer({ ...BILL, txId: 'first' });
+  const greetings: number[] = [];
+  for (const reason of ['OVERLOADED', 'NO_LEADER']) {
+    let count = 0;
+    gateway.onHealthCheck = () => count++;
+    gateway.script.push({ refuse: 'UNAVAILABLE', reason, retryAfterS: 0 });
+    await client.transfer({ ...BILL, txId: reason });
+    greetings.push(count);
+  }
+  assert.deepEqual(greetings, [0, 1]);
 });
 
 test('an invalid transfer of many does not stop the others', async () => {
@@ -651,7 +683,7 @@ test('a late charge names its hold in a check, if the caller may not send the em
   };
   const hold = { kind: 'hold', to: 'shop', currency: 'EUR', reference: '' };
   const rows = [{ ...hold, txId: 'expired', from: 'ann', held: 100n }, { ...hold, txId: 'empty', from: 'bob', held: 0n }];
-  const done = await client.settle({ txId: 'job', ok: true, memo: '', reference: '', labels: {}, legs: rows } as never, { amount: 5n, beyondHold: true });
+  const done = await client.settle({ txId: 'job', ok: true, memo: '', reference: '', labels: {}, legs: rows } as never, { amount: 5n, beyondHold: true, txId: 'late' });
   assert.deepEqual(done.legs.map(({ kind, from, memo }) => [kind, from, memo]), [
     ['transfer', 'ann', ''], ['transfer', 'bob', ''], ['check', 'ann', 'charge after the expiry of expired'],
   ]);
