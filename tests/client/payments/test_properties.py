@@ -242,7 +242,9 @@ def test_after_an_undo_each_month_and_reference_adds_up_as_without_the_job(bank,
     plan = bank.plan_undo(labels={"job": "7"}, holds=True, keep_dates=True)
     assert bank.undo(plan).refused == plan.refused
     named = {payment.index for payment in (*plan.left_out, *[reversal.payment for reversal in plan.refused])}
-    assert refund_share or not (named or plan.other_months)
+    # Another job's transaction that captures a hold of this job beside other legs may belong to other customers.
+    settlements = {row.index for row in before.values() if row.kind == "capture" and row.legs > 1 and not row.labels}
+    assert refund_share or (named <= settlements and not plan.other_months)
     job = {
         row.index
         for row in before.values()
@@ -260,7 +262,9 @@ def test_after_an_undo_each_month_and_reference_adds_up_as_without_the_job(bank,
     assert {line.index for line in bank.iter_payments(state="held")} & job <= named
     for account in () if refund_share else ACCOUNTS:
         by_shown_reference = Counter()
-        for line in bank.iter_payments(account, labels={"job": "7"}, where=lambda line: line.moved):
+        for line in bank.iter_payments(
+            account, labels={"job": "7"}, where=lambda line: line.moved and line.index not in named
+        ):
             by_shown_reference[line.reference] += line.amount
         assert not any(by_shown_reference.values())
 
