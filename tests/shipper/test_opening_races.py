@@ -277,3 +277,11 @@ def test_folder_that_is_moved_away_during_the_opening_is_not_made_again(folder, 
     with pytest.raises(Unavailable, match="deleted, moved or replaced"):
         opened(folder, in_folder, shared=True)
     assert not folder.exists()
+
+
+def test_bank_without_room_opens_and_answers_fresh_reads(folder, in_folder, monkeypatch, caplog):
+    monkeypatch.setattr("bankd.embedded.backup.OPEN_BASE_S", 20)
+    run(folder, in_folder)
+    with opened(folder, in_folder, settings={"storage.min_free": "100000GiB"}) as bank:
+        assert "answers only stale reads" not in caplog.text
+        assert bank.get_balance("bob").balance == 1

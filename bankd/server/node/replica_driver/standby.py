@@ -146,7 +146,8 @@ class Standby:
             node.backup_gate.set_following(follows=True)
             node.backup_gate.refuse_all(refusals.standby())
             node.loop.fail(MustInstall("another instance has continued the bank, which was fetched from the archive"))
-        elif replica.no_room is not None and node.backup_gate.closing is None:  # Closing needs one more confirmation.
+        # A claim has no body, and fresh reads need it. Closing needs one more confirmation.
+        elif replica.no_room is not None and any(request.bodies) and node.backup_gate.closing is None:
             node.answer(call, replica.no_room)
         elif not self._is_next(request):
             node.answer(call, _CANNOT_FOLLOW)
