@@ -17,8 +17,9 @@ A row whose id is on record has no twins, because sending it moves nothing.
 
 import time
 from collections import defaultdict
-from collections.abc import Callable, Hashable, Sequence
+from collections.abc import Callable, Hashable, Mapping, Sequence
 from functools import partial
+from math import inf
 from typing import Final, cast
 
 from bankctl.batch.computed_ids import SentFile, file_of
@@ -76,7 +77,9 @@ def refuse_duplicates(
     if faults := match(unsent, with_refunds(payments, Lookups(context, at_least=dry_run.last_index))):
         message = f"{len(faults)} of {rows_in_words(len(plan.payments))} may be paid already"
         if begun is None:
-            advice = f"{IF_CORRECTED}; {if_other_debts(options)}; {IF_TWINS}"
+            # --owed-since takes a day, so it cannot exclude today's payments.
+            is_all_today = all(local_day(one.time_ns) == local_day(time.time_ns()) for one in payments)
+            advice = "; ".join([IF_CORRECTED, *([] if is_all_today else [if_other_debts(options)]), IF_TWINS])
         else:
             advice = f"these payments were made after this batch was begun, so {UNPAID_ALONE}; {IF_TWINS}"
         raise refusal(REASON, message, advice, refuse_file(context, file, FileInvalid(faults)).failure.metadata)
@@ -98,16 +101,23 @@ def find_payments(
     """Return the payments that are twins unless they were refunded, and the last search, which may be incomplete."""
     search = new_search(unsent)
     search.search()
-    own_ids = {step.row_id(row) for step in plan.steps() for row in step.payments} if search.found else set()
-    payments = {id_: one for id_, one in search.found.items() if id_ not in own_ids and one.index > after_index}
+    payments = of_other_files(plan, search.found, after_index)
 
     unchanged = set(map(key_of, payments.values()))
-    changed = [request for request in unsent if key_of(request) not in unchanged] if payments else []
+    changed = [request for request in unsent if key_of(request) not in unchanged]
+    if not payments:  # The unchanged rows may have kept their ids. Then only a reference shows a correction.
+        skips_paid_rows = not after_index and len(unsent) < len(plan.payments)
+        changed = [request for request in changed if request.reference and skips_paid_rows]
     if changed and not search.unchecked:
         search = new_search(changed, wanted=may_be_corrected_by(changed, [*payments.values()]))
         search.search()
-        payments |= {id_: one for id_, one in search.found.items() if id_ not in own_ids and one.index > after_index}
+        payments |= of_other_files(plan, search.found, after_index)
     return [*payments.values()], search
+
+
+def of_other_files(plan: Plan, found: Mapping[str, Transfer], after_index: int) -> dict[str, Transfer]:
+    own_ids = {step.row_id(row) for step in plan.steps() for row in step.payments} if found else set()
+    return {id_: one for id_, one in found.items() if id_ not in own_ids and one.index > after_index}
 
 
 def may_be_corrected_by(
@@ -116,15 +126,17 @@ def may_be_corrected_by(
     """Return a test for whether a payment may belong to the same list as the `unchanged` ones.
 
     A row may also have been added later, in a file of its own. So a payment of a later file counts, too, unless its
-    reference shows that it is another debt than the changed rows.
+    reference shows that it is another debt than the changed rows. One with the reference of a changed row always
+    counts.
     """
-    files, first_index = set(map(sent_file, unchanged)), min(one.index for one in unchanged)
+    files, first_index = set(map(sent_file, unchanged)), min((one.index for one in unchanged), default=inf)
     references = {(row.source, row.target, row.reference) for row in changed}
 
     def test(payment: Transfer) -> bool:
+        if payment.reference and (payment.source, payment.target, payment.reference) in references:
+            return True
         file = sent_file(payment)
-        fitting = {(payment.source, payment.target, reference) for reference in (payment.reference, "")}
-        is_other_debt = bool(payment.reference) and references.isdisjoint(fitting)
+        is_other_debt = bool(payment.reference) and (payment.source, payment.target, "") not in references
         return file in files or (isinstance(file, SentFile) and payment.index > first_index and not is_other_debt)
 
     return test

@@ -30,10 +30,12 @@ def interrupt(send, monkeypatch, content, flags):
         send(content, flags)
 
 
-def test_refusal_lists_the_rows_and_the_ways_through(send, bank):
+def test_refusal_lists_the_rows_and_the_ways_through(send, bank, wait_until):
     bank.transfer("firm", "ann", 20_00, tx_id="early")
     bank.transfer("firm", "ben", 19_01)
     bank.transfer("ben", "firm", 19_00)
+    assert "--owed-since" not in send(PLAIN, NOV).err  # No day is later than today.
+    wait_until("2026-11-04T09:00")
     for flags in (NOV, f"{NOV} --yes -q", "--dry-run -q"):
         ran = send(PLAIN, flags)
         row, error = ran.err.splitlines()
@@ -353,7 +355,8 @@ def test_corrected_row_is_listed_although_the_files_have_their_own_ids(send, ban
 
 
 @pytest.mark.parametrize(
-    ("is_later", "reference", "lines"), [(True, "i7", [2, 3, 4]), (True, "i6", [2, 3]), (False, "i7", [2, 3])]
+    ("is_later", "reference", "lines"),
+    [(True, "i7", [2, 3, 4]), (True, "i6", [2, 3]), (False, "", [2, 3]), (False, "i7", [2, 3, 4])],
 )
 def test_corrected_row_is_listed_if_a_later_file_has_added_it(send, is_later, reference, lines):
     head = "from,to,amount,reference\n"
@@ -370,3 +373,11 @@ def test_signal_while_rows_are_printed_says_that_the_output_is_incomplete(send, 
     monkeypatch.setattr("bankctl.commands.batch.line_of", interrupted)
     ran = send(PLAIN, NOV)
     assert ("the output lacks some rows" in ran.err, ran.out, paid(bank)) == (True, "", 39_00)
+
+
+@pytest.mark.parametrize(("reference", "code"), [("i2", Exit.USAGE), ("i3", Exit.OK)])
+def test_reference_shows_a_corrected_row_beside_rows_that_kept_their_ids(send, reference, code):
+    unchanged = "tx_id,from,to,amount,reference\na,firm,ann,20.00,i1\n"
+    send(f"{unchanged}b,firm,ben,19.00,i2\n", NOV)
+    ran = send(f"{unchanged}b2,firm,ben,1.90,{reference}\n", f"{DEC} --skip-paid-ids")
+    assert (ran.exit, "ben got 19.00" in ran.err) == (code, code is Exit.USAGE)
