@@ -12,6 +12,7 @@ from typing import Final
 from bankd.base.extras import install_command
 from bankd.base.terminal.output import tell, warn_ignored
 from bankd.base.text.address import is_loopback, is_unspecified, join_address
+from bankd.base.text.shell import shell_word
 from bankd.errors import AddressUnusable, BankError, CertificateUnusable, Code, DataDirUnusable, UsageError
 from bankd.status import AuthMode
 from bankd.types import Reason
@@ -55,14 +56,21 @@ def open_folder(bank: str, *, create: bool, no_backup_wait: bool) -> AbstractCon
     from bankd.embedded import WAIT_IF_ARCHIVED, open_bank
     from bankd.embedded.environment import lacks_bank
     from bankd.embedded.folder_socket import why_no_socket
+    from bankd.storage.files import awaited_archive
+    from bankd.storage.files.shipper_files import has_archive
 
     folder = Path(bank)
     if lacks_bank(folder) and not create:
-        raise UsageError(
-            f"there is no bank in {folder} (correct the path, or mount its volume; for a new bank, pass --create)"
-        )
+        advice = "correct the path, or mount its volume; for a new bank, pass --allow-writes --create"
+        raise UsageError(f"there is no bank in {folder} ({advice})")
     if (why := why_no_socket(folder)) is not None:
         raise DataDirUnusable(f"the workers of the web server need a socket to reach the bank, but {why}")
+    if not no_backup_wait and has_archive(folder) and not awaited_archive.is_shipped(folder):
+        archive = shell_word(awaited_archive.location_of(folder) or "ARCHIVE")
+        tell(
+            f"warning: {folder} answers nothing until a process ships it to its archive (start its application, or run "
+            f"`bankctl --data {shell_word(bank)} backup run {archive}`; for a copy, pass --no-backup-wait)\n"
+        )
     backup_wait = False if no_backup_wait else WAIT_IF_ARCHIVED
     return open_bank(bank, shared=True, create=create, backup_wait=backup_wait)
 

@@ -58,7 +58,7 @@ def assert_names_the_ways_through(error):
     assert error.reason == "NO_BACKUP"
     assert [way for way in WAYS_THROUGH if way not in str(error)] == []
     is_write = "this attempt wrote nothing" in str(error)
-    assert ("use read=Stale() or --read stale" in str(error)) != is_write
+    assert ("use read=Stale(), or --read stale in bankctl" in str(error)) != is_write
 
 
 def assert_is_outdated(folder, archive):

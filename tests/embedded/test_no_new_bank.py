@@ -121,3 +121,12 @@ def test_worker_that_starts_after_the_bank_is_lost_makes_none(folder, monkeypatc
     assert main(["web", str(folder), "--allow-writes", "--listen", free_address()]) == 0
     shutil.rmtree(folder)
     assert_write_finds_no_bank(of_workers[0].build(), folder)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("flags", [[], ["--no-backup-wait"]])
+def test_server_says_at_its_start_that_its_folder_lacks_a_shipper(folder, flags, monkeypatch, capsys):
+    open_bank(folder, backup=folder.with_name("archive")).close()
+    monkeypatch.setattr(serve, "serve", lambda *_, **__: None)
+    assert main(["web", str(folder), "--listen", free_address(), *flags]) == 0
+    assert ("backup run" in capsys.readouterr().err) == (not flags)

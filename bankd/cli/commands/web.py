@@ -93,7 +93,7 @@ def web(
     is_folder = not is_url(bank)
     if is_folder and not os.path.isdir(bank):  # A mistyped name must not become a new bank.
         raise UsageError(
-            f"there is no folder {bank} (for a new bank, make an empty folder and pass --create; "
+            f"there is no folder {bank} (for a new bank, make an empty folder and pass --allow-writes --create; "
             "for a cluster, write bank://HOST:PORT)"
         )
     if create and not (is_folder and allow_writes):

@@ -154,5 +154,5 @@ class FolderStore:
             yield
         except OSError as error:
             kind = ArchiveUnusable if error.errno in _PERMANENT_ERRNOS else ArchiveUnreachable
-            why = explain(error, "correct the path, or mount its disk")
+            why = explain(error, "correct the path, mount its disk, or create the parent folder of a new archive")
             raise kind(f"{self.root} cannot be used: {why}") from error

@@ -10,7 +10,7 @@ from bankd.errors import BackupBehind, Code, NoBackup, Refusal
 from bankd.values.backup_tickets import BACKUP_CAUSE_KEY
 
 MODE: Final = "this bank answers only with what its backup has"
-_READ_ANYWAY: Final = "; to read anyway, use read=Stale() or --read stale"
+_READ_ANYWAY: Final = "; to read anyway, use read=Stale(), or --read stale in bankctl"
 TWO_ARCHIVES: Final = Refusal(
     Code.UNAVAILABLE,
     BackupBehind.reason,
