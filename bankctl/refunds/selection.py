@@ -7,6 +7,8 @@ from functools import partial
 from itertools import chain
 from typing import Final
 
+import attrs
+
 from bankctl.batch.computed_ids import SentFile, file_of
 from bankctl.errors import Reached, usage
 from bankctl.ledger.causes import cause
@@ -185,7 +187,8 @@ def _warning_of_outsider(plan: UndoPlan, prefix: str) -> str | None:
 
 def _several_callers(plan: UndoPlan) -> Iterator[tuple[str, str]]:
     """Yield a message and a hint if several callers made the selected payments."""
-    if message := describe_several_callers(reversal.payment.transaction for reversal in plan.reversals):
+    message = describe_several_callers(reversal.payment.transaction for reversal in plan.reversals)
+    if message and not plan.caller:
         yield message, ONE_CALLER
 
 
@@ -226,9 +229,9 @@ def _warnings(plan: UndoPlan, *, holds: bool, keep_dates: bool) -> Iterator[str]
         hint += "; to refund a whole payment, leave --leg out"
         yield f"{_payments(len(mixed))} left out, because only some legs match: {_ids(mixed)} ({hint})"
     if with_holds := [payment for payment in plan.left_out if not _is_mixed(plan, payment)]:
-        hint = "they were charged after the period or after the expiry: reverse these charges by id"
+        hint = "the hold or its charge is outside the period, or after the expiry: reverse the wrong charges by id"
         if not holds:
-            hint = "--holds releases or refunds them"
+            hint = "--holds releases or refunds those of the period"
         yield f"{_payments(len(with_holds))} with a matching hold left out: {_ids(with_holds)} ({hint})"
     if plan.other_months:
         hint = "--keep-dates gives each the value date of its payment"
@@ -261,9 +264,15 @@ def _summary(reversals: Sequence[Reversal], mixed_count: int = 0) -> Iterator[st
         if matching := [one for one in reversals if one.outcome is outcome]:
             held = [one for one in matching if not one.payment.moved]
             of_holds = f", of which {_total(held)} only held" if held else ""
+            if beside := [_held_parts(one) for one in matching if one.payment.moved and _held_parts(one).parts]:
+                of_holds += f", and holds of {_total(beside)} in the same transactions"
             yield f"{outcome}: {_payments(len(matching))}, total {_total(matching)}{of_holds}"
     if mixed_count:
         yield f"{LEFT_OUT}: {_payments(mixed_count)} in which only some legs match"
+
+
+def _held_parts(reversal: Reversal) -> Reversal:
+    return attrs.evolve(reversal, parts=tuple(part for part in reversal.parts if part[0].kind is LegKind.HOLD))
 
 
 def _listing(

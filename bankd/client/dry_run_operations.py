@@ -114,7 +114,9 @@ def _steps(client: Client, requests: Iterable[Request]) -> Iterator[tuple[Write,
         rows = 0
         try:
             if kind is TransactionRequest:
-                of_group: Iterable[Writes[Any]] = transactions.batches(of_kind, LEGS_MAX, client._driver.make_ids)
+                of_group: Iterable[Writes[Any]] = transactions.batches(
+                    of_kind, LEGS_MAX, client._driver.make_ids, pays=False
+                )
             elif kind is TransferRequest:
                 of_group = calls.batches(of_kind, LEGS_MAX, client._driver.make_ids)
             elif kind is AccountRequest:

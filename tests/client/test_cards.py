@@ -99,7 +99,7 @@ def test_expiry_counts_from_the_extension_and_never_comes_earlier(client, server
 def test_refusal_is_about_the_added_part_and_changes_nothing(client, steps, error, words):
     before = client.list_holds().holds
     with pytest.raises(error, match=words):
-        client.submit(steps)
+        client.submit(steps, tx_id="t")
     assert (client.list_holds().holds, used(client)) == (before, (450, 1))
 
 
@@ -119,10 +119,10 @@ def test_next_day_counts_only_the_added_amount_and_gets_no_release_back(client, 
 
 
 def test_forced_part_is_counted_without_a_test_and_the_sum_saturates(client):
-    client.submit([beyond("h", 1100, force=True)])
+    client.submit([beyond("h", 1100, force=True)], tx_id="first")
     assert (used(client), client.get_balance("ann").balance) == ((1100, 1), -100)
     half = BALANCE_MAX // 2
-    client.submit([beyond("h", half, force=True), legs.transfer("card", "ann", half)] * 3)
+    client.submit([beyond("h", half, force=True), legs.transfer("card", "ann", half)] * 3, tx_id="second")
     assert used(client) == (BALANCE_MAX, 4)
 
 

@@ -19,7 +19,7 @@ def test_refund_goes_to_the_payer_and_the_part_that_the_call_names(app, ledger):
     table = [
         ({"payer": ["ann", "cy"], "pro_rata": True}, {"ann": 1, "cy": 1}),
         ({"payer": "ann"}, {"ann": 2}),
-        ({"payer": Prefix("an")}, {"ann": 2}),
+        ({"payer": Prefix("ann")}, {"ann": 2}),
         ({"account": "ann", "payer": "ann"}, {"ann": 2}),
         ({"legs": ["sale#2"]}, {"cy": 2}),
     ]
@@ -34,7 +34,7 @@ def test_refund_goes_to_the_payer_and_the_part_that_the_call_names(app, ledger):
 
 
 def test_only_the_refund_of_a_part_is_stored_under_a_name_that_0_12_0_does_not_know(app, ledger):
-    parts = [{"amount": 1}, {"account": "bob"}, {"prefix": "b"}, {"amount": 1, "payer": "ann"}, {"legs": ["sale#1"]}]
+    parts = [{"amount": 1}, {"account": "bob"}, {"prefix": "bob"}, {"amount": 1, "payer": "ann"}, {"legs": ["sale#1"]}]
     table = [(calls.reverse_transaction("sale", **part), "reverse_by_rule") for part in parts]
     table += [(calls.reverse_transaction("sale", force=force), "reverse_transaction") for force in (False, True)]
     table += [(spend_from("a", "bob", 1), "spend"), (calls.settle("job", 1), "settle")]

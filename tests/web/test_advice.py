@@ -38,7 +38,12 @@ def api():
     ("body", "reason", "advice", "added"),
     [
         ({"original": "order", "payer": "ann"}, "SEVERAL_TARGETS", "add pro_rata", {"pro_rata": True}),
-        ({"original": "order", "payer": {"prefix": "an"}}, "SEVERAL_TARGETS", "seller as account", {"account": "shop"}),
+        (
+            {"original": "order", "payer": {"prefix": "ann"}},
+            "SEVERAL_TARGETS",
+            "seller as account",
+            {"account": "shop"},
+        ),
         ({"original": "picnic"}, "PAYER_NEEDED", "as payer", {"payer": "ann"}),
         ({"original": "picnic", "payer": "ann", "pro_rata": True}, "OTHER_PAYERS", "out pro_rata", {"pro_rata": False}),
         ({"original": "lunch", "payer": "ann"}, "LEGS_NEEDED", "lunch#3 (ann to shop) 600", {"legs": ["lunch#3"]}),

@@ -69,7 +69,7 @@ def test_a_refund_gives_the_amount_to_its_payer_and_leaves_a_top_up(api):
     body = {"original": "topped-up", "amount": 10, "legs": ["topped-up#2"]}
     without_legs = {"original": "topped-up", "amount": 10, "payer": "ann", "pro_rata": True}
     assert api.post("reversals", "bad", without_legs)[1]["reason"] == "LEGS_NEEDED"
-    for number, payer in enumerate(["ann", ["ann", "bob"], {"prefix": "an"}]):
+    for number, payer in enumerate(["ann", ["ann", "bob"], {"prefix": "ann"}]):
         _, refund = api.post("reversals", f"payer-{number}", {**body, "payer": payer})
         assert moved(refund["parts"]) == [("shop", "ann", "10")]
     for payer in "", [], [""], 7, None, {}, {"prefix": ""}, {"prefix": "an", "account": "ann"}, ["a"] * 1001, "shop":

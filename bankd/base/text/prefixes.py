@@ -2,7 +2,6 @@
 
 import unicodedata
 from collections.abc import Iterable
-from itertools import takewhile
 
 
 def lacks_separator(prefix: str) -> bool:
@@ -10,9 +9,9 @@ def lacks_separator(prefix: str) -> bool:
     return bool(prefix) and unicodedata.category(prefix[-1])[0] in "LMN"
 
 
-def names_selected_by(prefix: str, accounts: Iterable[str]) -> list[str]:
-    """Return the names that a prefix ends in, such as "user:1" and "user:12" for "user:1". A separator ends a name."""
+def longer_name(prefix: str, accounts: Iterable[str]) -> str | None:
+    """Return an account in which the prefix ends inside a name, as "user:1" does in "user:12:paid", or else None."""
     if not lacks_separator(prefix):
-        return []
-    rests = [account.removeprefix(prefix) for account in accounts if account.startswith(prefix)]
-    return sorted({prefix + "".join(takewhile(lacks_separator, rest)) for rest in rests})
+        return None
+    selected = (account for account in accounts if account.startswith(prefix))
+    return next((account for account in selected if lacks_separator(account[len(prefix) :][:1])), None)

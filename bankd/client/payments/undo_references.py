@@ -13,7 +13,7 @@ Only the legs that pay or reserve money count. The references of a leg are:
 - for a capture, also those of its hold, and likewise for a transfer with which a `settle` exceeds its reservation.
 
 A payment is mixed if one of its legs has a reference, but not the selected one. It is also mixed if it matches only
-through a hold, and captures another hold that does not match, as a nightly settlement does.
+through a hold, and also captures a hold that does not match or charges another customer, as a nightly settlement does.
 """
 
 from collections.abc import Mapping, Sequence
@@ -63,29 +63,52 @@ async def find_mixed(node: NodeReads, payments: Sequence[Payment], texts: Texts)
     reader = _ReferenceReader(node, reference)
     if reference:
         await reader.read_captured_holds(payments)
-    joint_captures = {payment.tx_id: _joint_captures(payment.transaction, texts) for payment in payments}
-    await reader.read_rows(named_hold_ids(chain.from_iterable(joint_captures.values())))
+    in_doubt = {payment.tx_id: _captures_beside_other_legs(payment.transaction, texts) for payment in payments}
+    await reader.read_transactions_of(named_hold_ids(chain.from_iterable(in_doubt.values())))
     mixed = {}
     for payment in payments:
-        matching = [leg for leg in payment.transaction.legs if is_charge(leg) or leg.kind is LegKind.HOLD]
+        matching = _undoable(payment.transaction)
         references = reader.references_by_leg(payment) if reference else {}
         has_other_reference = any(of_leg and reference not in of_leg for of_leg in references.values())
         if has_other_reference:
             matching = [leg for leg in matching if reference in references[leg.tx_id]]
-        captures = joint_captures[payment.tx_id]
-        of_matching_holds = reader.of_matching_holds(captures, texts, references)
-        has_other_hold = len(of_matching_holds) < len(captures)
-        if has_other_hold:
-            matching = [leg for leg in matching if leg.tx_id in of_matching_holds]
-        if has_other_reference or has_other_hold:
+        holds = reader.matching_holds(in_doubt[payment.tx_id], texts, references)
+        has_other_order = bool(holds) and reader.has_other_order(payment.transaction, holds, texts)
+        if has_other_order:
+            matching = [leg for leg in matching if leg.tx_id in holds or texts.are_in([leg])]
+        if has_other_reference or has_other_order:
             mixed[payment.tx_id] = MixedPayment(payment, tuple(matching))
     return mixed
 
 
-def _joint_captures(transaction: Transaction, texts: Texts) -> list[Transfer]:
-    """Return the captures of a transaction that has several, and that meets `texts` only through a hold."""
-    captures = [leg for leg in transaction.legs if leg.kind is LegKind.CAPTURE and is_charge(leg)]
-    return captures if len(captures) > 1 and not texts.are_in([transaction, *transaction.legs]) else []
+async def captures_of_earlier_holds(node: NodeReads, payments: Sequence[Payment], texts: Texts) -> list[Payment]:
+    """Return the payments that match only through holds from before the selected period.
+
+    A job that runs each night with one label has placed those holds in an earlier run, which may have been right.
+    """
+    in_doubt = [one for one in payments if not texts.are_in([one.transaction, *one.transaction.legs])]
+    if not (texts.holds_since_ns and in_doubt):
+        return []
+    reader = _ReferenceReader(node, texts.reference)
+    await reader.read_transactions_of(named_hold_ids(leg for one in in_doubt for leg in one.transaction.legs))
+    await reader.read_captured_holds(in_doubt)
+    earlier = []
+    for payment in in_doubt:
+        captures = [leg for leg in _undoable(payment.transaction) if leg.kind is LegKind.CAPTURE]
+        if captures and not reader.matching_holds(captures, texts, reader.references_by_leg(payment)):
+            earlier.append(payment)
+    return earlier
+
+
+def _undoable(transaction: Transaction) -> list[Transfer]:
+    return [leg for leg in transaction.legs if is_charge(leg) or leg.kind is LegKind.HOLD]
+
+
+def _captures_beside_other_legs(transaction: Transaction, texts: Texts) -> list[Transfer]:
+    """Return the captures of a transaction that has several legs to undo, and does not itself meet `texts`."""
+    legs = _undoable(transaction)
+    is_in_doubt = len(legs) > 1 and not texts.are_in([transaction])
+    return [leg for leg in legs if leg.kind is LegKind.CAPTURE] if is_in_doubt else []
 
 
 def selected_legs(payment: Payment, mixed: Mapping[str, MixedPayment]) -> Sequence[Transfer]:
@@ -118,27 +141,41 @@ class _ReferenceReader(RowCache):
         captured = []
         for leg in payment.transaction.legs:
             hold = self.rows.get(leg.hold or leg.named_hold) if leg.kind is LegKind.CAPTURE else None
-            if hold is not None and is_capture_of(leg, hold):
+            if hold is not None and hold.tx_id in self._of_holds and is_capture_of(leg, hold):
                 references[leg.tx_id] |= self._of_holds[hold.tx_id]
                 captured.append(hold)
         for leg in self._excess_legs(payment.transaction, captured):
             references[leg.tx_id] |= self._of_holds[captured[0].tx_id]
         return references
 
-    def of_matching_holds(
+    def matching_holds(
         self, captures: Sequence[Transfer], texts: Texts, references: Mapping[str, set[str]]
-    ) -> set[str]:
-        """Return the ids of those captures whose hold meets `texts`, or was placed together with one that does."""
+    ) -> dict[str, Transfer]:
+        """Return, by the id of its capture, each hold that meets `texts`, or was placed together with one that does."""
         other_texts = attrs.evolve(texts, reference="")
-        placed_by, matching = {}, set()
+        holds, matching = {}, set()
         for capture in captures:
             hold = self.rows.get(capture.hold or capture.named_hold)
             if hold is not None and is_capture_of(capture, hold):
-                placed_by[capture.tx_id] = transaction_id(hold)
+                holds[capture.tx_id] = hold
                 has_reference = not self._reference or self._reference in references[capture.tx_id]
-                if has_reference and other_texts.are_in([capture, hold]):
+                is_selected = hold.time_ns >= texts.holds_since_ns or texts.are_in([capture])
+                if has_reference and is_selected and other_texts.are_in([capture, hold]):
                     matching.add(transaction_id(hold))
-        return {capture_id for capture_id, tx_id in placed_by.items() if tx_id in matching}
+        return {capture_id: hold for capture_id, hold in holds.items() if transaction_id(hold) in matching}
+
+    def has_other_order(self, settlement: Transaction, holds: Mapping[str, Transfer], texts: Texts) -> bool:
+        """Whether a settlement of these `matching_holds` also captures another hold, or charges another customer.
+
+        The accounts of the holds' reservations may pay more, such as a tip, and so may each account that they pay.
+        """
+        parties = {name for row in self._rows_of_all([*holds.values()]) for name in (row.source, row.target)}
+        for leg in _undoable(settlement):
+            is_foreign = leg.kind is LegKind.CAPTURE or leg.source not in parties
+            if is_foreign and leg.tx_id not in holds and not texts.are_in([leg]):
+                return True
+            parties.add(leg.target)
+        return False
 
     def _excess_legs(self, settlement: Transaction, captured: Sequence[Transfer]) -> list[Transfer]:
         """Return the transfers with which a `settle` has charged more than was reserved (rules/excess.py).

@@ -70,6 +70,7 @@ class UndoPlan:
       reference, such as a fee. If the reference means the whole order, refund that by its id instead.
     - Unless the plan was made with `holds=True`: the open holds that match, and the captures for which only the hold
       has the searched reference, labels or caller.
+    - The captures that match only through a hold from before `since`.
     - The matching holds that were captured after `until`. If the hold had already ended, and was captured with
       `beyond_hold`, the capture is listed instead of the hold.
     - A `settle` that was paid with transfers because its hold had expired, unless the conditions select that `settle`.
@@ -86,6 +87,7 @@ class UndoPlan:
     denied: bool  # the caller lacks the permissions for some reversals, so `undo` would raise NotAllowed
     matching_legs: Mapping[str, tuple[str, ...]] = NO_FIELDS
     matching_holds: Mapping[str, tuple[str, ...]] = NO_FIELDS
+    caller: str = ""  # the one that was selected, if any; others may have captured its holds
 
     @property
     def payments(self) -> tuple[Payment, ...]:

@@ -188,7 +188,11 @@ ROWS: Final = (
     Row("legs: two with `continues` and `at_most`", [as_chain], ["submit", "hold"]),
     Row("legs: one is a `capture`", [as_capture()], _SUBMIT),
     Row("legs: one is a `capture`, not `final`", [as_capture(final=False)], _SUBMIT),
-    Row("legs: one is a `capture`, `beyond_hold`", [as_capture(beyond_hold=True, amount=2 * AMOUNT)], _SUBMIT),
+    Row(
+        "legs: one is a `capture`, `beyond_hold`",
+        [as_capture(beyond_hold=True, amount=2 * AMOUNT), of_call(tx_id=_order)],
+        _SUBMIT,
+    ),
     Row("legs: one is a `check`", [with_check], _SUBMIT),
     Row("account: `floor`, an overdraft", payers={"floor": -50_000}),
     Row("account: `floor`, none", payers={"floor": NO_FLOOR}),

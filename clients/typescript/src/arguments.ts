@@ -251,5 +251,5 @@ export function requireIdBeyondHold(beyondHold: boolean, txId: string | undefine
 
 /** Whether a prefix ends in a letter, in the accent of a letter, or in a digit. */
 export const lacksSeparator = (prefix: string): boolean => /[\p{L}\p{M}\p{N}]$/u.test(prefix);
-/** A text up to its first separator. */
-export const restOfName = (text: string): string => /^[\p{L}\p{M}\p{N}]*/u.exec(text)![0];
+/** Whether a text begins with one of those. */
+export const continuesName = (text: string): boolean => /^[\p{L}\p{M}\p{N}]/u.test(text);

@@ -41,7 +41,7 @@ const dated = { ...reading, prefix: 'credit:', labels, by: 'value-date', at: '20
 const refund = { ...writing, memo: 'memo', reference: 'reference', labels, amount: 30n };
 const refunds: Sample<Parameters<BankClient['planRefund']>>[] = [
   { args: ['order', { ...refund, payer: ['ann'] }] },
-  { args: ['order', { ...refund, payer: { prefix: 'an' }, proRata: true, account: 'shop' }] },
+  { args: ['order', { ...refund, payer: { prefix: 'ann' }, proRata: true, account: 'shop' }] },
   { args: ['order', { ...refund, legs: ['order', { txId: 'order' }] }] },
   { args: ['order', { ...writing, legs: { order: 30n } }] },
 ];

@@ -372,7 +372,7 @@ def test_a_refund_says_that_a_hold_stays_open_and_its_advice_releases_the_hold(a
 def test_a_refund_whose_part_is_unclear_sends_nothing(ask, flags):
     ask(ORDER)
     assert ask(f"reverse order {flags}").exit is Exit.USAGE
-    assert "fees -> acct1  0.30" in (out := ask("reverse order --prefix fe").out)
+    assert "fees -> acct1  0.30" in (out := ask("reverse order --prefix fees").out)
     assert "acct2" not in out
 
 

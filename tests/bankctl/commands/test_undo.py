@@ -285,3 +285,8 @@ def test_the_command_for_a_mixed_payment_keeps_the_flags_of_the_undo(ask, server
     assert ran.lines[-1].endswith(
         "--leg 'cart#1' --reference=rock --memo='no show' --value-date 2026-11-02 --force --tx-id NEW_ID"
     )
+
+
+def test_summary_names_a_hold_that_shares_its_transaction_with_a_payment(ask):
+    ask("submit --label job=9 --leg 'hold acct1 acct2 2.00' --leg 'transfer acct1 fees 0.10'")
+    assert "total 0.10, and holds of 2.00" in ask("reverse --label job=9 --holds --dry-run").out

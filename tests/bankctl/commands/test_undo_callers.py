@@ -164,3 +164,10 @@ def test_program_gets_the_same_refusal_of_several_callers(url, pay, gains):
             bank.undo(plan)
         assert gains() == {"ada:ben": 1_00, "bob:zoe": 1_00}
         assert (bank.undo(plan, allow_several=True).ok, gains()) == (True, {})
+
+
+def test_named_caller_is_not_asked_for_again_if_another_has_captured_its_hold(run, url, gains):
+    for tx_id in "deposit-1", "deposit-2":
+        assert run("ada", f"hold create ada:firm supplier 1.00 --tx-id {tx_id} --label job=stay").exit is Exit.OK
+    run("admin", "hold capture deposit-1")
+    assert (run("admin", "reverse --label job=stay --caller ada --holds --yes").exit, gains()) == (Exit.OK, {})

@@ -158,8 +158,12 @@ def test_prefix_that_also_selects_a_neighbour_refunds_nothing(bank):
     bank.submit([legs.open(name, floor=NO_FLOOR) for name in buyers + sellers])
     bank.submit([legs.transfer(buyers[0], seller, 20) for seller in sellers], tx_id="cart")
     bank.submit([legs.transfer(buyer, "seller:1", 30) for buyer in buyers], tx_id="bill")
-    for original, part in ("cart", {"prefix": "seller:1"}), ("bill", {"amount": 10, "payer": Prefix("credit:ann")}):
-        with pytest.raises(InvalidArgument, match="selects both"):
+    for original, part in (
+        ("cart", {"prefix": "seller:1"}),
+        ("cart", {"prefix": "seller:1", "legs": ["cart#3"]}),
+        ("bill", {"amount": 10, "payer": Prefix("credit:ann")}),
+    ):
+        with pytest.raises(InvalidArgument, match="ends inside the name"):
             bank.reverse_transaction(original, **part)
     bank.reverse_transaction("cart", prefix="seller:12")
     bank.reverse_transaction("cart", prefix="seller:1", legs=["cart#1", "cart#2"])

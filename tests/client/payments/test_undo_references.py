@@ -258,3 +258,32 @@ def test_captured_hold_without_a_reference_belongs_only_to_the_order_that_placed
     assert (plan.totals, dict(plan.matching_legs)) == (
         ({"": 305}, {}) if is_one_order else ({}, {"night": ("night#1",)})
     )
+
+
+@pytest.mark.parametrize(("payer", "total"), [("bob", 0), ("ann", 510), ("arena", 500)])
+def test_settlement_that_also_charges_another_customer_is_left_out(shop, payer, total):
+    shop.submit([legs.open("bob", floor=NO_FLOOR), legs.open("band"), legs.transfer("ann", "arena", 500)])
+    hold = shop.hold("ann", "arena", 10, labels={"job": "7"})
+    shop.submit([legs.capture(hold), legs.transfer(payer, "band", 500)], tx_id="night")
+    plan = shop.plan_undo(labels={"job": "7"}, holds=True)
+    assert (plan.totals.get("", 0), dict(plan.matching_legs)) == (total, {} if total else {"night": ("night#1",)})
+
+
+def test_capture_that_repeats_the_reference_of_its_hold_does_not_select_the_other_captures(shop):
+    first, second = shop.hold("ann", "arena", 10, reference="rock"), shop.hold("ann", "arena", 500)
+    shop.submit([legs.capture(first, reference="rock"), legs.capture(second)], tx_id="night")
+    plan = shop.plan_undo(reference="rock")
+    assert (plan.totals, dict(plan.matching_legs)) == ({}, {"night": ("night#1",)})
+
+
+@pytest.mark.parametrize("texts", [{"reference": "job"}, {"labels": {"job": "deposits"}}])
+@pytest.mark.parametrize("is_joint", [False, True])
+def test_undo_of_one_run_leaves_the_captured_holds_of_earlier_runs(shop, texts, is_joint):
+    good, bad = (shop.hold("ann", "arena", amount, **texts) for amount in (80, 5))
+    captures = [legs.capture(good), legs.capture(bad)]
+    for number, together in enumerate([captures] if is_joint else [captures[:1], captures[1:]]):
+        shop.submit(together, tx_id=f"night-{number}")
+    plan = shop.plan_undo(**texts, since=bad.created_ns, holds=True)
+    assert ([payment.tx_id for payment in plan.left_out], plan.totals) == (["night-0"], {} if is_joint else {"": 5})
+    assert dict(plan.matching_legs) == ({"night-0": ("night-0#2",)} if is_joint else {})
+    assert shop.plan_undo(**texts, since=good.created_ns, holds=True).totals == {"": 85}

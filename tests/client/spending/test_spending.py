@@ -388,4 +388,8 @@ def test_charge_beyond_a_hold_needs_an_id(bank):
     for call, kind in product([bank.submit, bank.try_submit], [list, iter]):
         with pytest.raises(ValueError, match="pass a tx_id"):
             call(kind([legs.capture(bank.get_hold("job"), 15, beyond_hold=True)]))
+    request = TransactionRequest([legs.capture(bank.get_hold("job"), 15, beyond_hold=True)])
+    with pytest.raises(ValueError, match="pass a tx_id"):
+        bank.submit_many([request])
+    assert bank.dry_run([request]).ok
     assert bank.get_balance("shop").balance == 0

@@ -131,7 +131,7 @@ def paid(tx_id):
 PARTS = """
 parts = {
     "payer": refund("fee", amount=400, payer="ann"),
-    "prefix": refund("fee", amount=100, payer=Prefix("an"), account="shop"),
+    "prefix": refund("fee", amount=100, payer=Prefix("ann"), account="shop"),
     "amount": refund("split", amount=100),
     "share": refund("tickets", amount=300, payer=["bob", "ann"], pro_rata=True),
     "seller": refund("fee", account="shop"),

@@ -30,14 +30,14 @@ SENT = {
     "whole": {},
     "seller": {"account": "weaver"},
     "seller-with-fee": {"account": "potter"},
-    "sellers": {"prefix": "wea", "amount": 500},
+    "sellers": {"prefix": "weaver", "amount": 500},
     "pro-rata": {"amount": 900, "pro_rata": True},
     "voucher": {"amount": 800, "payer": "ann", "pro_rata": True},
     "voucher-shares": {"amount": 1000, "pro_rata": True},
     "both-payers": {"amount": 1000, "payer": ["promo", "ann"], "pro_rata": True},
     "no-payer": {"amount": 2500},
     "top-up": {"amount": 1000, "payer": "ann", "pro_rata": True},
-    "top-up-prefix": {"amount": 1000, "payer": Prefix("an"), "pro_rata": True},
+    "top-up-prefix": {"amount": 1000, "payer": Prefix("ann"), "pro_rata": True},
     "exchange": {"amount": 500, "payer": "ann", "pro_rata": True},
     "exchange-yen": {"amount": 400, "pro_rata": True},
     "no-funds": {"amount": 1000, "payer": "ann", "pro_rata": True},
@@ -87,7 +87,7 @@ ADD_EVERY_FORM = """
 from itertools import product
 from bankd import Prefix
 
-payers, parts = [None, "ann", ["bob", "ann"], Prefix("an")], [{}, {"account": "potter"}, {"prefix": "pot"}]
+payers, parts = [None, "ann", ["bob", "ann"], Prefix("ann")], [{}, {"account": "potter"}, {"prefix": "potter"}]
 forms = product([None, 7], payers, [False, True], [False, True], parts)
 for number, (amount, payer, pro_rata, force, part) in enumerate(forms):
     if amount or not (payer or pro_rata):

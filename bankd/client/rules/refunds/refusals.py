@@ -206,9 +206,9 @@ def several_legs(error: NotATransfer) -> NotATransfer:
     return NotATransfer(attrs.evolve(error.refusal, message=f"{cause} (give it the amount, and the payer who gets it)"))
 
 
-def unclear_prefix(original: Transaction, prefix: str, names: Sequence[str]) -> InvalidArgument:
+def unclear_prefix(original: Transaction, prefix: str, account: str) -> InvalidArgument:
     message = (
-        f"the prefix {prefix!r} selects both {names[0]} and {names[1]} in {original.tx_id}: nothing was sent (end it "
+        f"the prefix {prefix!r} ends inside the name {account} in {original.tx_id}: nothing was sent (end it "
         "with a separator, or name the account)"
     )
     return InvalidArgument(refuse("PREFIX_UNCLEAR", message, reverses=original.tx_id))

@@ -16,7 +16,7 @@ from collections.abc import Mapping, Sequence
 
 import attrs
 
-from bankd.base.text.prefixes import names_selected_by
+from bankd.base.text.prefixes import longer_name
 from bankd.client.results import Transfer
 from bankd.client.rules.party import Party
 from bankd.client.rules.refunds import refusals, settlements, shares
@@ -107,11 +107,11 @@ def select(original: Transaction, refund: Refund) -> Selection:
 
 
 def _require_clear_prefixes(original: Transaction, refund: Refund, legs: Sequence[Transfer]) -> None:
-    """Raise InvalidArgument if a prefix also selects a neighbour, as "seller:1" does "seller:12"."""
+    """Raise InvalidArgument if a prefix selects a neighbour, as "seller:1" does "seller:12"."""
     for prefix in refund.prefix, refund.payer.prefix if isinstance(refund.payer, Prefix) else None:
         accounts = (account for leg in legs for account in (leg.source, leg.target))
-        if prefix and len(names := names_selected_by(prefix, accounts)) > 1:
-            raise refusals.unclear_prefix(original, prefix, names)
+        if prefix and (account := longer_name(prefix, accounts)):
+            raise refusals.unclear_prefix(original, prefix, account)
 
 
 def _named_wrongly(refund: Refund, legs: Sequence[Transfer]) -> set[str]:

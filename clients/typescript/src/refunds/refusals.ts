@@ -150,7 +150,7 @@ export function halfOfPayment(leg: Row): BankError {
   return invalid('HALF_OF_PAYMENT', message, { reverses: leg.txId });
 }
 
-export function unclearPrefix(original: RecordedTransaction, prefix: string, [first, second]: readonly string[]): BankError {
-  const cause = `the prefix ${shown(prefix)} selects both ${first} and ${second} in ${original.txId}`;
+export function unclearPrefix(original: RecordedTransaction, prefix: string, account: string): BankError {
+  const cause = `the prefix ${shown(prefix)} ends inside the name ${account} in ${original.txId}`;
   return invalid('PREFIX_UNCLEAR', `${cause}: nothing was sent (end it with a separator, or name the account)`, { reverses: original.txId });
 }

@@ -13,7 +13,7 @@
 
 import { sum, type RecordedTransaction } from '../transactions.js';
 import type { Refund } from './arguments.js';
-import { lacksSeparator, restOfName } from '../arguments.js';
+import { continuesName, lacksSeparator } from '../arguments.js';
 import * as refusals from './refusals.js';
 import { changesOf, hasAllLegs, hasMoved, isCharge, leftOf, sourcesOf, targetsOf, total, type Plan, type Row } from './rows.js';
 import { bySource, settledHold } from './settlements.js';
@@ -196,12 +196,12 @@ function feesWith(original: RecordedTransaction, prices: Plan, pools: Pools, cou
   });
 }
 
-/** Refuse a prefix without a separator that also selects a neighbour, as 'seller:1' does 'seller:12'. */
+/** Refuse a prefix without a separator that selects a neighbour, as 'seller:1' does 'seller:12'. */
 function requireClearPrefixes(original: RecordedTransaction, { prefix: ofParty, payer }: Refund, legs: readonly Row[]): void {
   for (const prefix of [ofParty, payer && 'prefix' in payer ? payer.prefix : undefined]) {
     if (prefix === undefined || !lacksSeparator(prefix)) continue;
-    const accounts = legs.flatMap(({ from, to }) => [from, to]).filter((account) => account.startsWith(prefix));
-    const names = [...new Set(accounts.map((account) => prefix + restOfName(account.slice(prefix.length))))].sort();
-    if (names.length > 1) throw refusals.unclearPrefix(original, prefix, names);
+    const accounts = legs.flatMap(({ from, to }) => [from, to]);
+    const longer = accounts.find((account) => account.startsWith(prefix) && continuesName(account.slice(prefix.length)));
+    if (longer !== undefined) throw refusals.unclearPrefix(original, prefix, longer);
   }
 }
