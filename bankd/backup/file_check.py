@@ -17,7 +17,7 @@ from bankd.base.text.shell import shell_word
 from bankd.base.text.times import rfc3339
 from bankd.core.ledger.digest import stamp_hash
 from bankd.core.ledger.frozen import FrozenState
-from bankd.core.ledger.queries import FirstAccount
+from bankd.core.ledger.queries import FirstAccount, Stamp
 from bankd.core.ledger.spilled import RowKind, of_kind
 from bankd.core.ledger.state.blocks import AccountRows
 from bankd.errors import (
@@ -146,6 +146,12 @@ def _last_transfer(backup: SnapshotReader, state: FrozenState) -> list[_Write]:
                 if (record := reader.transfer(row).record).tx_id:
                     return [_Write(record.index, record.time_ns, record.tx_id)]
     return []
+
+
+def has_stamp_in_memory(state: FrozenState, stamp: Stamp) -> bool:
+    """Return whether the state has the stamped write, which must be newer than its history files."""
+    writes = chain(_transfers_in_memory(state), _accounts(state))
+    return any(stamp_hash(*write) == stamp.hash for write in writes if write.log_index == stamp.index)
 
 
 def _stamps_at(index: int, backup: SnapshotReader, state: FrozenState) -> Iterator[bytes]:

@@ -26,7 +26,7 @@ from typing import Final
 
 import attrs
 
-from bankd.backup.file_check import SKIP_CHECK, last_state_of
+from bankd.backup.file_check import SKIP_CHECK, has_stamp_in_memory, last_state_of
 from bankd.backup.new_cluster import base_index_after
 from bankd.base.config import Config
 from bankd.base.terminal.output import show, show_outcome, warn_ignored
@@ -200,19 +200,28 @@ def require_lost_quorum(survivor: Survivor, config: Config) -> None:
 
 
 def require_archived_writes(survivor: Survivor, location: str) -> None:
-    """Raise SurvivorUnusable if the archive has a write beyond the survivor's log. Raises as `last_state_of` does."""
+    """Raise SurvivorUnusable if the archive has a write that the survivor lacks. Raises as `last_state_of` does."""
     name = survivor.identity.node_id
-    end = last_state_of(location, name, f"`bankctl backup list` ends at index {survivor.last_index} or before")
+    end = last_state_of(location, name, f"{name} has the archive's last payment")
     if end is None or survivor.ledger.digest == end.last_write:
         return
     # Entries after the last write, such as those of elections, move no money.
     write_index = end.stamp.index if end.stamp is not None and end.stamp.is_last else end.index
     if write_index > survivor.last_index:
-        raise SurvivorUnusable(
-            f"{name} ends at entry {survivor.last_index}, and {location} has writes up to entry {write_index}, so the "
-            "new cluster could pay spent money again; nothing was changed (use a survivor that goes further, or "
-            f"restore the archive; to give up those writes, add {SKIP_CHECK} to this command)"
-        )
+        problem = f"{name} ends at entry {survivor.last_index}, and {location} has writes up to entry {write_index}"
+    # A leader that was cut off keeps entries that were never committed, under the indexes of later writes.
+    elif (
+        end.stamp
+        and end.stamp.index > survivor.agreed_index
+        and not has_stamp_in_memory(survivor.ledger.freeze(), end.stamp)
+    ):
+        problem = f"{name} lacks the write that {location} has in entry {end.stamp.index}"
+    else:
+        return
+    raise SurvivorUnusable(
+        f"{problem}, so the new cluster could pay spent money again; nothing was changed (use another survivor, or "
+        f"restore the archive; to give up those writes, add {SKIP_CHECK} to this command)"
+    )
 
 
 def _answering(survivor: Survivor, config: Config) -> frozenset[NodeId]:

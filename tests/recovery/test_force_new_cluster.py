@@ -177,16 +177,18 @@ def test_nothing_is_done_without_confirmation(config, capsys):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("payments", [0, 9])
-def test_survivor_that_ends_before_the_last_write_of_its_archive_is_refused(tmp_path, config, payments):
+@pytest.mark.parametrize(
+    ("last_write", "words"), [(6, ""), (8, "lacks the write that .* has in entry 8"), (9, "ends at entry 8, and .* 9")]
+)
+def test_survivor_that_lacks_the_last_write_of_its_archive_is_refused(tmp_path, config, last_write, words):
     archive = str(tmp_path / "archive")
     with open_bank(tmp_path / "others", backup=archive) as bank:
-        bank.submit([legs.open("ann", floor=-payments), legs.open("bob")])
-        for _ in range(payments):
-            bank.transfer("ann", "bob", 1)
+        bank.submit([legs.open("ann", floor=-100), legs.open("bob")])
+        while bank.transfer("ann", "bob", 1).index < last_write:
+            pass
     config = attrs.evolve(config, cluster=attrs.evolve(config.cluster, backed_up=archive))
-    if payments:
-        refused(config, SurvivorUnusable, "ends at entry 8, and .* could pay spent money again")
+    if words:
+        refused(config, SurvivorUnusable, words)
     else:
         assert run(config, give_up="main", dry_run=False) == 0
 
