@@ -29,7 +29,7 @@ from bankctl.batch.guard.recent import Recent, key_of
 from bankctl.batch.payment import Payment
 from bankctl.batch.plan import Plan
 from bankctl.batch.refunded import is_wholly_refunded, refund_words
-from bankctl.batch.report import Result
+from bankctl.batch.report import Result, transfers_of
 from bankctl.batch.tally import rows_in_words
 from bankctl.ledger.lookups import Lookups
 from bankctl.ledger.rows import money_of
@@ -71,8 +71,9 @@ def refuse_duplicates(
     if since_ns is None:
         since_ns = time.time_ns() - DAYS * DAY_NS
     search = partial(Recent, context, since_ns=max(since_ns, 0), at_least=dry_run.last_index)
+    skipped = skipped_payments(plan, dry_run) if begun is None else []
     payments, recent = find_payments(
-        plan, [request for _, request in unsent], search, 0 if begun is None else begun.index
+        plan, [request for _, request in unsent], skipped, search, 0 if begun is None else begun.index
     )
     if faults := match(unsent, with_refunds(payments, Lookups(context, at_least=dry_run.last_index))):
         message = f"{len(faults)} of {rows_in_words(len(plan.payments))} may be paid already"
@@ -96,20 +97,24 @@ def refuse_duplicates(
 
 
 def find_payments(
-    plan: Plan, unsent: Sequence[TransferRequest], new_search: Callable[..., Recent], after_index: int
+    plan: Plan,
+    unsent: Sequence[TransferRequest],
+    skipped: Sequence[Transfer],
+    new_search: Callable[..., Recent],
+    after_index: int,
 ) -> tuple[list[Transfer], Recent]:
-    """Return the payments that are twins unless they were refunded, and the last search, which may be incomplete."""
+    """Return the payments that are twins unless they were refunded, and the last search, which may be incomplete.
+
+    `skipped` are the payments of the rows that an earlier batch has paid under their ids.
+    """
     search = new_search(unsent)
     search.search()
     payments = of_other_files(plan, search.found, after_index)
 
     unchanged = set(map(key_of, payments.values()))
     changed = [request for request in unsent if key_of(request) not in unchanged]
-    if not payments:  # The unchanged rows may have kept their ids. Then only a reference shows a correction.
-        skips_paid_rows = not after_index and len(unsent) < len(plan.payments)
-        changed = [request for request in changed if request.reference and skips_paid_rows]
-    if changed and not search.unchecked:
-        search = new_search(changed, wanted=may_be_corrected_by(changed, [*payments.values()]))
+    if changed and (payments or skipped) and not search.unchecked:
+        search = new_search(changed, wanted=may_be_corrected_by(changed, [*payments.values()], skipped))
         search.search()
         payments |= of_other_files(plan, search.found, after_index)
     return [*payments.values()], search
@@ -121,25 +126,32 @@ def of_other_files(plan: Plan, found: Mapping[str, Transfer], after_index: int) 
 
 
 def may_be_corrected_by(
-    changed: Sequence[TransferRequest], unchanged: Sequence[Transfer]
+    changed: Sequence[TransferRequest], unchanged: Sequence[Transfer], skipped: Sequence[Transfer]
 ) -> Callable[[Transfer], bool]:
-    """Return a test for whether a payment may belong to the same list as the `unchanged` ones.
+    """Return a test for whether a changed row may correct a payment.
 
-    A row may also have been added later, in a file of its own. So a payment of a later file counts, too, unless its
-    reference shows that it is another debt than the changed rows. One with the reference of a changed row always
-    counts.
+    That is so if the payment has the row's reference, or is of the same file as an `unchanged` one. It may also be so
+    in a later file, which has added the row, and in the file of a `skipped` row. But these often pay other debts, so a
+    different reference rules their payments out.
     """
     files, first_index = set(map(sent_file, unchanged)), min((one.index for one in unchanged), default=inf)
+    files_of_skipped = set(map(sent_file, skipped))
     references = {(row.source, row.target, row.reference) for row in changed}
 
     def test(payment: Transfer) -> bool:
-        if payment.reference and (payment.source, payment.target, payment.reference) in references:
-            return True
         file = sent_file(payment)
+        if file in files or (payment.reference and (payment.source, payment.target, payment.reference) in references):
+            return True
+        is_later_file = isinstance(file, SentFile) and payment.index > first_index
         is_other_debt = bool(payment.reference) and (payment.source, payment.target, "") not in references
-        return file in files or (isinstance(file, SentFile) and payment.index > first_index and not is_other_debt)
+        return (is_later_file or file in files_of_skipped) and not is_other_debt
 
     return test
+
+
+def skipped_payments(plan: Plan, dry_run: DryRunResult) -> list[Transfer]:
+    steps = zip(plan.steps(), cast("Sequence[Result]", dry_run.results), strict=True)
+    return [one for step, result in steps if result.repeated and result.ok for one in transfers_of(step, result)]
 
 
 def unsent_rows(plan: Plan, dry_run: DryRunResult) -> list[Row]:
@@ -158,9 +170,13 @@ def with_refunds(listed: Sequence[Transfer], ledger: Lookups) -> list[Transfer]:
     return [refunded.get(one.tx_id, one) for one in listed]
 
 
-def sent_file(payment: Transfer) -> SentFile | int:
-    """Return the file that a computed id names. Otherwise return the log index, which the rows of one request share."""
-    return file_of(payment.tx_id.rpartition("#")[0] if payment.leg else payment.tx_id) or payment.index
+def sent_file(payment: Transfer) -> Hashable:
+    """Return what the payments of one file share: the stem of their computed ids, or else their labels.
+
+    Without either, only the rows of one request are known to belong together, by their log index.
+    """
+    computed = file_of(payment.tx_id.rpartition("#")[0] if payment.leg else payment.tx_id)
+    return computed or frozenset(payment.labels.items()) or payment.index
 
 
 def match(rows: Sequence[Row], payments: Sequence[Transfer]) -> list[Fault]:
@@ -191,7 +207,7 @@ def pair_corrections(
     matched = {(sent_file(twin), key_of(twin)) for twin in twins.values()}
     standing = [one for one in unmatched if key_of(one) not in row_keys or (sent_file(one), key_of(one)) in matched]
     # A refunded payment explains its correction, unless another file has paid the same accounts.
-    files: defaultdict[tuple[str, str], set[SentFile | int]] = defaultdict(set)
+    files: defaultdict[tuple[str, str], set[Hashable]] = defaultdict(set)
     for one in standing:
         files[one.source, one.target].add(sent_file(one))
     refunded = [
@@ -203,8 +219,10 @@ def pair_corrections(
         left = pair_up(changed_rows, candidates, lambda one, _: (one.source, one.target, one.reference), twins)
     # Nothing shows which row corrects a standing payment that is left, so it counts for each that could.
     by_accounts = {(one.source, one.target): one for one in left}
+    by_reference = {(one.source, one.target, one.reference): one for one in standing}  # It may have been split.
     for payment, request in changed_rows:
-        if (twin := by_accounts.get((request.source, request.target))) is not None:
+        pair = request.source, request.target
+        if (twin := by_accounts.get(pair, by_reference.get((*pair, request.reference)))) is not None:
             twins.setdefault(payment.number, twin)
 
 

@@ -381,3 +381,24 @@ def test_reference_shows_a_corrected_row_beside_rows_that_kept_their_ids(send, r
     send(f"{unchanged}b,firm,ben,19.00,i2\n", NOV)
     ran = send(f"{unchanged}b2,firm,ben,1.90,{reference}\n", f"{DEC} --skip-paid-ids")
     assert (ran.exit, "ben got 19.00" in ran.err) == (code, code is Exit.USAGE)
+
+
+@pytest.mark.parametrize(("kept", "code"), [("", Exit.USAGE), ("b,firm,ben,19.00\n", Exit.OK)])
+def test_row_that_replaces_one_of_the_file_of_a_skipped_row_is_a_correction(send, kept, code):
+    send(WITH_IDS.format("a", "b"), NOV)
+    assert (
+        send(f"tx_id,from,to,amount\na,firm,ann,20.00\n{kept}c,firm,ben,1.90\n", f"{DEC} --skip-paid-ids").exit is code
+    )
+
+
+def test_file_with_ids_is_known_by_its_label_across_requests(send, bank):
+    for tx_id, payee, amount in ("a", "ann", 20_00), ("b", "ben", 19_00):
+        bank.transfer("firm", payee, amount, tx_id=tx_id, labels={"batch": "nov"})
+    ran = send(WITH_IDS.format("c", "d").replace("19.00", "1.90"), f"{DEC} -o json")
+    assert refused(ran) == ("LOOKALIKES", [2, 3])
+
+
+def test_both_parts_of_a_split_row_are_listed(send):
+    send(PLAIN, NOV)
+    split = PLAIN.replace("19.00", "10.00") + "firm,ben,9.00\n"
+    assert refused(send(split, f"{DEC} -o json")) == ("LOOKALIKES", [2, 3, 4])
