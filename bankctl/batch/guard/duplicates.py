@@ -16,7 +16,7 @@ A row whose id is on record has no twins, because sending it moves nothing.
 """
 
 import time
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from functools import partial
 from math import inf
@@ -25,7 +25,7 @@ from typing import Final, cast
 from bankctl.batch.computed_ids import SentFile, file_of
 from bankctl.batch.guard.batch_id import UNPAID_ALONE
 from bankctl.batch.guard.checks import BatchOptions, local_day, refusal
-from bankctl.batch.guard.recent import Recent, key_of
+from bankctl.batch.guard.recent import Key, Recent, key_of
 from bankctl.batch.payment import Payment
 from bankctl.batch.plan import Plan
 from bankctl.batch.refunded import is_wholly_refunded, refund_words
@@ -72,10 +72,11 @@ def refuse_duplicates(
         since_ns = time.time_ns() - DAYS * DAY_NS
     search = partial(Recent, context, since_ns=max(since_ns, 0), at_least=dry_run.last_index)
     skipped = skipped_payments(plan, dry_run) if begun is None else []
+    ledger = Lookups(context, at_least=dry_run.last_index)
     payments, recent = find_payments(
-        plan, [request for _, request in unsent], skipped, search, 0 if begun is None else begun.index
+        plan, [request for _, request in unsent], skipped, search, 0 if begun is None else begun.index, ledger
     )
-    if faults := match(unsent, with_refunds(payments, Lookups(context, at_least=dry_run.last_index))):
+    if faults := match(unsent, with_refunds(payments, ledger)):
         message = f"{len(faults)} of {rows_in_words(len(plan.payments))} may be paid already"
         if begun is None:
             # --owed-since takes a day, so it cannot exclude today's payments.
@@ -102,6 +103,7 @@ def find_payments(
     skipped: Sequence[Transfer],
     new_search: Callable[..., Recent],
     after_index: int,
+    ledger: Lookups,
 ) -> tuple[list[Transfer], Recent]:
     """Return the payments that are twins unless they were refunded, and the last search, which may be incomplete.
 
@@ -111,13 +113,25 @@ def find_payments(
     search.search()
     payments = of_other_files(plan, search.found, after_index)
 
-    unchanged = set(map(key_of, payments.values()))
-    changed = [request for request in unsent if key_of(request) not in unchanged]
+    # A row that equals only a refunded payment may still correct another one.
+    standing = [one for one in with_refunds([*payments.values()], ledger) if not is_wholly_refunded(one)]
+    changed = without_equal_payment(unsent, standing, key_of)
     if changed and (payments or skipped) and not search.unchecked:
         search = new_search(changed, wanted=may_be_corrected_by(changed, [*payments.values()], skipped))
         search.search()
         payments |= of_other_files(plan, search.found, after_index)
     return [*payments.values()], search
+
+
+def without_equal_payment[T](rows: Sequence[T], payments: Sequence[Transfer], key: Callable[[T], Key]) -> list[T]:
+    """Return the rows that are left if each payment explains one row with its accounts and its amount."""
+    unused = Counter(map(key_of, payments))
+    left = []
+    for row in rows:
+        unused[key(row)] -= 1
+        if unused[key(row)] < 0:
+            left.append(row)
+    return left
 
 
 def of_other_files(plan: Plan, found: Mapping[str, Transfer], after_index: int) -> dict[str, Transfer]:
@@ -200,12 +214,16 @@ def match(rows: Sequence[Row], payments: Sequence[Transfer]) -> list[Fault]:
 def pair_corrections(
     rows: Sequence[Row], payments: Sequence[Transfer], unmatched: Sequence[Transfer], twins: dict[int, Transfer]
 ) -> None:
-    """Pair the rows whose amounts were never paid with the payments of an earlier file that no row has now."""
-    row_keys, payment_keys = {key_of(request) for _, request in rows}, set(map(key_of, payments))
-    changed_rows = [row for row in rows if key_of(row[1]) not in payment_keys]
+    """Pair the rows that equal no payment with the payments of an earlier file that no row has now."""
+    row_keys = {key_of(request) for _, request in rows}
     # If the twin of a row is in another file, such as last week's, an equal payment was not changed.
     matched = {(sent_file(twin), key_of(twin)) for twin in twins.values()}
     standing = [one for one in unmatched if key_of(one) not in row_keys or (sent_file(one), key_of(one)) in matched]
+    # A refunded payment no longer explains an equal row once another file has paid the same accounts instead.
+    newest = {(one.source, one.target): one for one in sorted(standing, key=lambda one: one.index)}
+    current = [one for one in payments if not is_replaced(one, newest.get((one.source, one.target)))]
+    untwinned_last = sorted(rows, key=lambda row: row[0].number not in twins)
+    changed_rows = without_equal_payment(untwinned_last, current, lambda row: key_of(row[1]))
     # A refunded payment explains its correction, unless another file has paid the same accounts.
     files: defaultdict[tuple[str, str], set[Hashable]] = defaultdict(set)
     for one in standing:
@@ -224,6 +242,13 @@ def pair_corrections(
         pair = request.source, request.target
         if (twin := by_accounts.get(pair, by_reference.get((*pair, request.reference)))) is not None:
             twins.setdefault(payment.number, twin)
+
+
+def is_replaced(payment: Transfer, newest: Transfer | None) -> bool:
+    """Whether a payment was refunded, and the `newest` standing one between its accounts is of a later file."""
+    if newest is None or not is_wholly_refunded(payment):
+        return False
+    return newest.index > payment.index and sent_file(newest) != sent_file(payment)
 
 
 def pair_up(

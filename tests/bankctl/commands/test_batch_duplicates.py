@@ -402,3 +402,17 @@ def test_both_parts_of_a_split_row_are_listed(send):
     send(PLAIN, NOV)
     split = PLAIN.replace("19.00", "10.00") + "firm,ben,9.00\n"
     assert refused(send(split, f"{DEC} -o json")) == ("LOOKALIKES", [2, 3, 4])
+
+
+def test_return_to_a_refunded_amount_is_a_correction_of_the_payment_that_stands(send, bank):
+    for row in send(PLAIN, f"{NOV} -o json").json["rows"]:
+        bank.reverse(row["tx_id"])
+    ann, _ = send(PLAIN.replace("19.00", "10.90"), f"{DEC} -o json").json["rows"]
+    bank.reverse(ann["tx_id"])
+    assert refused(send(PLAIN, "--batch-id third --expect-total any -o json")) == ("LOOKALIKES", [3])
+
+
+def test_refunded_payment_explains_only_one_row(send, bank):
+    ten, _ = send("from,to,amount\nfirm,ben,10.00\nfirm,ben,50.00\n", f"{NOV} -o json").json["rows"]
+    bank.reverse(ten["tx_id"])
+    assert refused(send("from,to,amount\nfirm,ben,10.00\nfirm,ben,10.00\n", f"{DEC} -o json")) == ("LOOKALIKES", [3])
