@@ -72,8 +72,9 @@ async def find_mixed(node: NodeReads, payments: Sequence[Payment], texts: Texts)
         has_other_reference = any(of_leg and reference not in of_leg for of_leg in references.values())
         if has_other_reference:
             matching = [leg for leg in matching if reference in references[leg.tx_id]]
-        holds = reader.matching_holds(in_doubt[payment.tx_id], texts, references)
-        has_other_order = bool(holds) and reader.has_other_order(payment.transaction, holds, texts)
+        captures = in_doubt[payment.tx_id]
+        holds = reader.matching_holds(captures, texts, references)
+        has_other_order = bool(captures) and reader.has_other_order(payment.transaction, holds, texts)
         if has_other_order:
             matching = [leg for leg in matching if leg.tx_id in holds or texts.are_in([leg])]
         if has_other_reference or has_other_order:
@@ -165,17 +166,22 @@ class _ReferenceReader(RowCache):
         return {capture_id: hold for capture_id, hold in holds.items() if transaction_id(hold) in matching}
 
     def has_other_order(self, settlement: Transaction, holds: Mapping[str, Transfer], texts: Texts) -> bool:
-        """Whether a settlement of these `matching_holds` also captures another hold, or charges another customer.
+        """Whether a transaction with these `matching_holds` also captures another hold, or charges another customer."""
+        others = [leg for leg in _undoable(settlement) if leg.tx_id not in holds and not texts.are_in([leg])]
+        other_captures = [leg for leg in others if leg.kind is LegKind.CAPTURE]
+        if not texts.are_in([settlement, *settlement.legs]):
+            return bool(other_captures) or self._has_other_payer(settlement, holds)
+        # A leg matches by itself, so legs without a reference belong to it, unless they capture a hold of another run.
+        other_holds = self._known(named_hold_ids(other_captures))
+        return bool(holds and other_captures) or any(hold.time_ns < texts.holds_since_ns for hold in other_holds)
 
-        The accounts of the holds' reservations may pay more, such as a tip, and so may each account that they pay.
-        """
+    def _has_other_payer(self, settlement: Transaction, holds: Mapping[str, Transfer]) -> bool:
+        """The accounts of the reservations may pay more, such as a tip, and so may each account that they pay."""
         parties = {name for row in self._rows_of_all([*holds.values()]) for name in (row.source, row.target)}
-        for leg in _undoable(settlement):
-            is_foreign = leg.kind is LegKind.CAPTURE or leg.source not in parties
-            if is_foreign and leg.tx_id not in holds and not texts.are_in([leg]):
-                return True
-            parties.add(leg.target)
-        return False
+        legs = _undoable(settlement)
+        while payees := {leg.target for leg in legs if leg.source in parties} - parties:
+            parties |= payees
+        return any(leg.source not in parties for leg in legs)
 
     def _excess_legs(self, settlement: Transaction, captured: Sequence[Transfer]) -> list[Transfer]:
         """Return the transfers with which a `settle` has charged more than was reserved (rules/excess.py).

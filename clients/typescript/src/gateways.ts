@@ -31,6 +31,7 @@ const HEALTH_CHECK = '/grpc.health.v1.Health/Check';
 const IDENTITY_KEY = 'bankd-identity';
 const SERVING = Buffer.from([0x08, 0x01]); // a HealthCheckResponse with that status
 const EMPTY = Buffer.alloc(0);
+const OLD_CONNECTION_MS = 2000;
 const SILENT = 'the server did not answer';
 
 /** A question that opens the connection, for all calls that began without one. */
@@ -96,8 +97,14 @@ export class Gateway {
     this.#wasSilent = true;
   }
 
-  /** The name or the balancer may also lead to servers that are not cut off from the leader. Calls under way finish on the old connection. */
+  /** The name or the balancer may also lead to servers that are not cut off from the leader. */
   #dialAgain(): void {
+    // Calls under way may finish on the old connection. But nothing watches it for silence, so they are soon tried again.
+    const left = [...this.#waiting];
+    setTimeout(() => {
+      for (const fail of left) if (this.#waiting.delete(fail)) fail(serviceError(status.UNAVAILABLE, SILENT));
+      if (this.#waiting.size === 0) this.#silence.stop();
+    }, OLD_CONNECTION_MS).unref();
     this.#shown = undefined;
     this.#client.close();
     this.#client = this.#newClient();

@@ -195,6 +195,17 @@ test('writes beyond 500 wait for a slot, and reads do not', async (context) => {
   assert.ok((await patient).ok);
 });
 
+test('a write that hangs on the abandoned connection is sent again', async (context) => {
+  const client = new BankClient(gateway.address, { timeoutMs: 60_000 });
+  context.after(() => client.close());
+  gateway.script.push('silence', { refuse: 'UNAVAILABLE', reason: 'NO_LEADER', retryAfterS: 0 });
+  const hasArrived = new Promise<void>((resolve) => (gateway.onCall = resolve));
+  const hanging = client.transfer({ ...BILL, txId: 'hanging' });
+  await hasArrived;
+  await client.transfer({ ...BILL, txId: 'refused once' });
+  assert.deepEqual([(await hanging).ok, gateway.arrived.get('hanging')], [true, 2]);
+});
+
 test('a client with one address dials again if its server has no leader', async (context) => {
   const client = new BankClient(gateway.address, { timeoutMs: 60_000 });
   context.after(() => client.close());

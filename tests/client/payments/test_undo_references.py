@@ -287,3 +287,27 @@ def test_undo_of_one_run_leaves_the_captured_holds_of_earlier_runs(shop, texts, 
     assert ([payment.tx_id for payment in plan.left_out], plan.totals) == (["night-0"], {} if is_joint else {"": 5})
     assert dict(plan.matching_legs) == ({"night-0": ("night-0#2",)} if is_joint else {})
     assert shop.plan_undo(**texts, since=good.created_ns, holds=True).totals == {"": 85}
+
+
+def test_conditions_that_two_holds_meet_only_together_undo_nothing(shop):
+    first = shop.hold("ann", "arena", 10, reference="rock", labels={"job": "6"})
+    shop.submit([legs.capture(first), legs.capture(shop.hold("ann", "arena", 500, labels={"job": "7"}))])
+    assert shop.plan_undo(reference="rock", labels={"job": "7"}, holds=True).payments == ()
+
+
+@pytest.mark.parametrize(
+    ("reference", "others"), [("", [("platform", "tax"), ("arena", "platform")]), ("rock", [("promo", "arena")])]
+)
+def test_single_order_with_fees_or_a_voucher_is_undone_whole(shop, reference, others):
+    shop.submit([legs.open(name, floor=NO_FLOOR) for name in ("platform", "tax", "promo")])
+    capture = legs.capture(shop.hold("ann", "arena", 10, reference="rock"), reference=reference)
+    shop.submit([capture, *[legs.transfer(source, target, 1) for source, target in others]], tx_id="order")
+    plan = shop.plan_undo(reference="rock", holds=True)
+    assert ([payment.tx_id for payment in plan.payments], plan.left_out) == (["order"], ())
+
+
+def test_renewal_in_the_period_does_not_select_the_capture_of_the_earlier_hold(shop):
+    old = shop.hold("ann", "arena", 80, reference="job")
+    renewal = shop.submit([legs.capture(old), legs.hold("ann", "arena", 5, reference="job")], tx_id="renewal")
+    plan = shop.plan_undo(reference="job", since=renewal.time_ns, holds=True)
+    assert (plan.payments, dict(plan.matching_holds)) == ((), {"renewal": ("renewal#2",)})
