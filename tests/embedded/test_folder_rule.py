@@ -209,6 +209,7 @@ def test_folder_of_0_12_0_with_a_second_copy_waits_for_the_archive_that_it_has_w
     [marker] = stopped.glob("SHIPPER-*.start")
     marker.unlink()
     marker.with_suffix(".wait").touch()  # 0.12.0 left this file when the folder stopped waiting.
+    (stopped / "SHIPPER-all.wait").unlink()
     if has_waited:
         (stopped / "SHIPPER-all.wait").touch()
     assert awaited_archive.name_of(stopped) == (marker.stem if has_waited else None)

@@ -57,7 +57,7 @@ def replace(archive, tmp_path):
 
 def unmark(folder):
     """Leave the notes of a folder that has never waited under 0.12.0."""
-    for marker in folder.glob("SHIPPER-*.start"):
+    for marker in [*folder.glob("SHIPPER-*.start"), *folder.glob("SHIPPER-*.wait")]:
         marker.unlink()
 
 

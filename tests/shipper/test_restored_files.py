@@ -108,6 +108,10 @@ def test_longer_file_of_another_history_is_refused(folder, in_folder, file, rest
     assert restore(*way_through(error)) is None
 
 
+def last_stamp(archive):
+    return file_check.last_state_of(archive, "the backup", "it is whole").stamp
+
+
 def end_with_a_refusal(folder, archive):
     """Ship a payment, and then a write that has no stamp."""
     with not_waiting(folder, archive) as bank:
@@ -116,7 +120,7 @@ def end_with_a_refusal(folder, archive):
         pay(bank)
         with suppress(BankError):
             bank.create_account("ann", initial_balance=5)
-    stamp = file_check.last_state_of(archive).stamp
+    stamp = last_stamp(archive)
     assert stamp is None or not stamp.is_last
 
 
@@ -145,7 +149,7 @@ def test_file_that_lacks_a_payment_after_the_last_stamp_is_refused(folder, in_fo
         with open_bank(each, backup_wait=False) as bank, suppress(BankError):
             bank.create_account("ann", initial_balance=5)
     not_waiting(folder, in_folder).close()
-    assert not file_check.last_state_of(in_folder).stamp.is_last
+    assert not last_stamp(in_folder).is_last
     save(copy, file)
     assert "does not have the last write" in restore()
 

@@ -176,7 +176,8 @@ def test_an_amount_keeps_all_its_64_bits(api):
         ("spends", {"sources": [], "target": "shop", "amount": 1}, "at least 1"),
         ("spends", {"prefix": "", "target": "shop", "amount": 1}, "prefix is empty"),
         ("spends", {"prefix": "an*", "target": "shop", "amount": 1}, "a prefix takes no *"),
-        ("reservations", {"prefix": "x", "target": "shop", "amount": 1}, "no account begins with 'x'"),
+        ("reservations", {"prefix": "x:", "target": "shop", "amount": 1}, "no account begins with 'x:'"),
+        ("reservations", {"prefix": "an", "target": "shop", "amount": 1}, "end it with a separator"),
         (
             "spends",
             {"sources": ["ann", {"account": "b"}], "target": "shop", "amount": 1},

@@ -49,7 +49,7 @@ def test_ten_times_the_history_adds_nothing_to_a_question_about_today(size_read)
             return [
                 size_read(lambda: bank.list_payments(text="spring", since=today), 3),
                 size_read(lambda: bank.list_payments(labels={"job": "7"}, since=today), 3),
-                size_read(lambda: bank.plan_undo(reference="run-7", since=today, holds=True), 3),
+                size_read(lambda: bank.plan_undo(reference="run-7", since=today, holds=True), 2),  # not "oldest"
                 size_read(lambda: bank.list_payments(state="held"), 2),
                 size_read(lambda: bank.list_payments("ann", state="held"), 2),
                 size_read(lambda: bank.list_payments(prefix="an", state="held", text="spring"), 1),

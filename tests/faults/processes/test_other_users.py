@@ -114,7 +114,7 @@ def test_the_advised_setting_opens_the_node_and_the_gateway(tmp_path):
 def test_the_web_server_shows_others_only_its_probes(cluster, tmp_path, where):
     (tmp_path / "bank").mkdir()
     bank = tmp_path / "bank" if where == "folder" else f"bank://{cluster.endpoints[0]}"
-    with serving(tmp_path, bank, "--allow-writes") as server:
+    with serving(tmp_path, bank, "--allow-writes", *["--create"] * (where == "folder")) as server:
         address = server.process.address
         for headers in ({}, {"Authorization": "Bearer made-up"}, {"X-Forwarded-For": "127.0.0.1"}):
             status, text = get_as(STRANGER, address, "/v1/accounts", headers)

@@ -17,17 +17,17 @@ from tests.sql.apps import AsyncApp
 from tests.sql.repair.support import history, lines
 from tests.sql.steps import killed_at
 
-PEOPLE, SHOP, CARDS = ("eu:ann", "eu:bob", "us:cy"), "eu:shop", "eu:cards"
+PEOPLE, SHOP, CARDS = ("eu:ann:", "eu:bob:", "us:cy:"), "eu:shop", "eu:cards"
 PREFIXES = ["eu:", "us:"]
 HOURS_20 = timedelta(hours=20)
 
 
 def open_market(bank):
     bank.submit([legs.currency("PTS", exponent=0), legs.open(CARDS, floor=NO_FLOOR)])
-    bank.submit([legs.open(name) for name in (*PEOPLE, SHOP, "eu:ann+bonus")])
+    bank.submit([legs.open(name) for name in (*PEOPLE, SHOP, "eu:ann:+bonus")])
     bank.submit([legs.open(name, currency="PTS", floor=NO_FLOOR) for name in ("us:points", "us:prizes")])
     bank.submit([legs.open("fees", velocity=[Limit("in", "day", amount=3)])])
-    bank.submit([legs.transfer(CARDS, name, 40) for name in (*PEOPLE, "eu:ann+bonus")])
+    bank.submit([legs.transfer(CARDS, name, 40) for name in (*PEOPLE, "eu:ann:+bonus")])
 
 
 def buyer_of(tx):
@@ -44,7 +44,7 @@ class Market:
             app.on("done", name, handler)
             app.outbox.on_lost(name)(buyer_of)
         app.on("refused", "booking", self.offer_less)
-        app.query("INSERT INTO notes VALUES ('owner eu:ann')")
+        app.query("INSERT INTO notes VALUES ('owner eu:ann:')")
         app.pay("t-first", [legs.transfer(CARDS, SHOP, 1)], then="order", data=CARDS)
 
     def deliver(self, session, tx, buyer):
@@ -80,7 +80,7 @@ class Market:
 
     def recent(self, *kinds):
         tx_ids = [tx_id for tx_id in self.requests if tx_id.split("-")[1] in kinds]
-        return self.random.choice(tx_ids[-2:] or ["t-none-0-eu:ann"])
+        return self.random.choice(tx_ids[-2:] or ["t-none-0-eu:ann:"])
 
     def new_request(self):
         kinds = "trade trade trade order sweep spend points topup topup booking deposit deposit reserve"
@@ -220,7 +220,7 @@ class Market:
         rows = [row for row in history(self.admin) if row.ok and row.amount and row.reference]
         assert len({(row.reference, row.source, row.target) for row in rows}) == len(rows)
         trades = [rows[0] for rows in paid.values() if rows[0].labels.get("bankd.then") == "trade"]
-        owners = ["eu:ann", *(row.source for row in trades)]
+        owners = ["eu:ann:", *(row.source for row in trades)]
         assert [row.target for row in trades] == owners[:-1]
         assert listed or owner == owners[-1]
 
