@@ -56,7 +56,8 @@ class Texts:
     caller: str = ""
     # `caller` matches only rows from this time on. An undo of what a caller did in a period must not refund the capture
     # of a hold that the caller placed earlier. undo_references.py does the same for the other texts.
-    holds_since_ns: int = 0
+    # The name is part of a page token's checksum (see `Selection`).
+    caller_since_ns: int = 0
 
     def __bool__(self) -> bool:
         return bool(self.reference or self.labels or self.words or self.caller)
@@ -98,7 +99,7 @@ class Texts:
 
     def are_in(self, rows: Sequence[Transfer | Transaction], originals: Sequence[Transfer] = ()) -> bool:
         """Whether each condition is met by one of the rows. Refunded `originals` count for all but the caller."""
-        if self.caller and not any(row.caller == self.caller and row.time_ns >= self.holds_since_ns for row in rows):
+        if self.caller and not any(row.caller == self.caller and row.time_ns >= self.caller_since_ns for row in rows):
             return False
         rows = [*rows, *originals]
         if self.reference and not any(row.reference == self.reference for row in rows):
@@ -149,7 +150,7 @@ class Selection:
             labels=labels_of(packed_labels(given.get("labels"))),
             words=tuple(text("text", given.get("text", "")).split()),
             caller=caller,
-            holds_since_ns=0 if caller_matches_earlier_holds else since_ns,
+            caller_since_ns=0 if caller_matches_earlier_holds else since_ns,
         )
         selection = cls(
             texts,

@@ -88,7 +88,7 @@ async def captures_of_earlier_holds(node: NodeReads, payments: Sequence[Payment]
     A job that runs each night with one label has placed those holds in an earlier run, which may have been right.
     """
     in_doubt = [one for one in payments if not texts.are_in([one.transaction, *one.transaction.legs])]
-    if not (texts.holds_since_ns and in_doubt):
+    if not (texts.caller_since_ns and in_doubt):
         return []
     reader = _ReferenceReader(node, texts.reference)
     await reader.read_transactions_of(named_hold_ids(leg for one in in_doubt for leg in one.transaction.legs))
@@ -160,7 +160,7 @@ class _ReferenceReader(RowCache):
             if hold is not None and is_capture_of(capture, hold):
                 holds[capture.tx_id] = hold
                 has_reference = not self._reference or self._reference in references[capture.tx_id]
-                is_selected = hold.time_ns >= texts.holds_since_ns or texts.are_in([capture])
+                is_selected = hold.time_ns >= texts.caller_since_ns or texts.are_in([capture])
                 if has_reference and is_selected and other_texts.are_in([capture, hold]):
                     matching.add(transaction_id(hold))
         return {capture_id: hold for capture_id, hold in holds.items() if transaction_id(hold) in matching}
@@ -173,7 +173,7 @@ class _ReferenceReader(RowCache):
             return bool(other_captures) or self._has_other_payer(settlement, holds)
         # A leg matches by itself, so legs without a reference belong to it, unless they capture a hold of another run.
         other_holds = self._known(named_hold_ids(other_captures))
-        return bool(holds and other_captures) or any(hold.time_ns < texts.holds_since_ns for hold in other_holds)
+        return bool(holds and other_captures) or any(hold.time_ns < texts.caller_since_ns for hold in other_holds)
 
     def _has_other_payer(self, settlement: Transaction, holds: Mapping[str, Transfer]) -> bool:
         """The accounts of the reservations may pay more, such as a tip, and so may each account that they pay."""

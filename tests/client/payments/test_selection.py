@@ -15,8 +15,8 @@ def row(**fields):
 @pytest.mark.parametrize(
     ("texts", "own", "original", "matches"),
     [
-        (Texts(caller="job", holds_since_ns=5), row(caller="job"), row(), True),
-        (Texts(caller="job", holds_since_ns=6), row(caller="job"), row(), False),
+        (Texts(caller="job", caller_since_ns=5), row(caller="job"), row(), True),
+        (Texts(caller="job", caller_since_ns=6), row(caller="job"), row(), False),
         (Texts(caller="job"), row(caller="other"), row(caller="job"), False),
         (Texts(reference="R"), row(), row(reference="R"), True),
         (Texts(reference="R"), row(reference="R2"), row(), False),
