@@ -44,9 +44,8 @@ def rows_left_out(
         flags = [*([f"--reference={shell_word(reference)}"] if reference else []), *labels, *flags]
         when, command = _refund_of_legs(payment, matching, program, flags)
         choices = [(when, command)]
-        if (
-            reference and payment.transaction.reference == reference
-        ):  # It may be that of the order, or of some of its legs.
+        # The transaction's reference may be that of the order, or of some of its legs.
+        if reference and payment.transaction.reference == reference:
             whole = _refund_command(program, payment.tx_id, [], flags)
             choices = [
                 (f"if {reference} means the whole payment, run", whole),

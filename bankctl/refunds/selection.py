@@ -264,7 +264,7 @@ def _summary(reversals: Sequence[Reversal], mixed_count: int = 0) -> Iterator[st
         if matching := [one for one in reversals if one.outcome is outcome]:
             held = [one for one in matching if not one.payment.moved]
             of_holds = f", of which {_total(held)} only held" if held else ""
-            if beside := [_held_parts(one) for one in matching if one.payment.moved and _held_parts(one).parts]:
+            if beside := [one for one in map(_held_parts, matching) if one.payment.moved and one.parts]:
                 of_holds += f", and holds of {_total(beside)} in the same transactions"
             yield f"{outcome}: {_payments(len(matching))}, total {_total(matching)}{of_holds}"
     if mixed_count:

@@ -38,9 +38,7 @@ def why_begin_is_needed(config: Config, config_file: Path | None) -> str:
         return "cluster.manual_begin is set"
     if config_file is None:
         return ""
-    if not os.path.isfile(
-        config_file
-    ):  # a served folder, a pipe, or /dev/null with settings from flags and the environment
+    if not os.path.isfile(config_file):  # a served folder, a pipe, or /dev/null with settings from elsewhere
         return "it has no configuration file, beside which it could note that it has begun one"
     for note in _notes(config_file, config.node.id):
         if os.path.lexists(note):
